@@ -68,8 +68,6 @@ async def try_rewards(
                 judged, values = judged + found, values + more_values
                 if part.name == reward.deciding.name:
                     attempts = [*(attempt for attempt, _ in found), *attempts]
-        for warning in verifier.warnings:
-            say(Finding.of(warning))
         judged_by_part[part.name] = judged
         if not _has_verdicts(part, values):
             value = next(value for value in values if not is_verdict(value))

@@ -64,7 +64,7 @@ def takes_answers(option: str) -> bool:
     sys.path.insert(0, str(Path.cwd()))  # for its worker, as in the learner
     try:
         with Verifier(RewardSpec(type="python", function=option, workers=1)) as verifier:
-            return verifier.needs_answer
+            return verifier.needs_answer()
     except ValueError:
         return False
     finally:

@@ -23,6 +23,8 @@ class Prompt:
     """Text, or the list, object or boolean that the row has. A number is its text."""
     row: Mapping[str, Any] = field(default_factory=dict, compare=False)
     """All columns of the prompt's row."""
+    answer_column: str = field(default="answer", compare=False)
+    """Where the row has the answer, as in `answerField`."""
     question: str | list[dict[str, Any]] = field(default="", compare=False)
     """The row's text or chat messages, before any template."""
     messages: Sequence[dict[str, Any]] = field(default=(), compare=False)

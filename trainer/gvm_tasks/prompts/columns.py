@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_tasks.prompts.cells import plain
+from gvm_tasks.prompts.cells import folded, plain
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source
 from gvm_tasks.prompts.row_record import RowRecord
 
@@ -30,7 +30,7 @@ def column_checksums(
         read = None
     if read is None:  # the run keeps its known rates, and the prompts' checksum has the content of images
         names -= {spec.allocation.known_rates and spec.allocation.known_rates.column, spec.dataset.image_field}
-    digests = {name: hashlib.sha256() for name in sorted(names) if read is None or name in read}
+    digests = {name: hashlib.sha256() for name in sorted(names) if read is None or folded(name) in map(folded, read)}
     for source in sources if digests else ():
         for number in source.numbers:
             row = plain(source.problems.rows.rows[number - 1])

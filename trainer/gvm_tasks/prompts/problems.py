@@ -238,6 +238,7 @@ class Problems:
             token_ids=(),
             answer=problem.answer,
             row=without_bytes(row) if self.images else row,
+            answer_column=self.data.answer_field,
             question=plain(readable(problem.question) if problem.images else problem.question),
             variables=problem.variables,
             source=source,

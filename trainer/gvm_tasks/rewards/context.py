@@ -26,10 +26,11 @@ class Ending:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Context:
-    """Where a response comes from. `question`, `row`, `source` and `rewards` come from its `Prompt`."""
+    """Where a response comes from. The fields before `token_ids` come from its `Prompt`."""
 
     question: str | list[dict[str, Any]] = ""
     row: Mapping[str, Any] = field(default_factory=dict)
+    answer_column: str = "answer"
     source: str = ""
     rewards: Sequence[str] = ()
     token_ids: Sequence[int] = ()

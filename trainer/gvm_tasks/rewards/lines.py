@@ -70,8 +70,6 @@ def score_lines(
     if verifier.spec.compares_groups and {len(group) for batch, _ in first for group in batch} == {1}:
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
     results = [verdict for _, future in first for verdict in future.result()]
-    for remark in verifier.warnings:
-        warn(remark)
     if failed := [verdict for verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
         advice = failure_advice(is_timeout=failed[0].outcome == "timeout")
         warn(f"{len(failed):,} of {counted(len(results), 'response')} could not be judged; in a run, {advice}")
@@ -96,7 +94,7 @@ def _groups(
     lines: Iterable[str], verifier: Verifier, dataset: DatasetSpec | None, stop: Sequence[str]
 ) -> Iterator[list[Response]]:
     numbered = (
-        (number, _read(number, text, dataset, stop, needs_answer=verifier.needs_answer))
+        (number, _read(number, text, dataset, stop, verifier))
         for number, line in enumerate(lines, start=1)
         if (text := line.lstrip("\ufeff").strip())  # each of several joined files can start with a byte-order mark
     )
@@ -125,7 +123,7 @@ def _opened(question: Any) -> str:
             return thinking.opened_by(question) if isinstance(question, str) else ""
 
 
-def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[str], *, needs_answer: bool) -> Response:
+def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[str], verifier: Verifier) -> Response:
     try:
         record = parse_json(line, line=number, decoder=_DECODER)
     except json.JSONDecodeError as error:
@@ -138,7 +136,7 @@ def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[st
     answer = _first_value(record, dataset.answer_field if dataset else None, "answer", "reward_model.ground_truth")
     if not isinstance(completion, str):
         raise ValueError(f'line {number}: key "completion" {_describe_value(completion)}; write it as a string')
-    if answer is None and needs_answer:
+    if answer is None and verifier.needs_answer(record):
         raise ValueError(f'line {number}: key "answer" is missing; write the correct answer')
     try:
         expected = as_answer(answer)  # as in a data set
@@ -152,7 +150,8 @@ def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[st
     opened = _opened(question)  # a run's records have the rendered prompt, and its template's tag in the completion
     frame = Frame("" if completion.startswith(opened) else opened, final_stop(completion, stop))
     question = question if isinstance(question, list) else str(question)
-    context = Context(question=question, row=row, token_ids=token_ids, frame=frame)
+    answer_column = dataset.answer_field if dataset else "answer"
+    context = Context(question=question, row=row, answer_column=answer_column, token_ids=token_ids, frame=frame)
     return Response(str(completion), "" if expected is None else expected, context)
 
 

@@ -3,20 +3,18 @@
 import asyncio
 import os
 from collections import deque
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from gvm_api.errors import SpecProblem
 from gvm_api.spec import RewardSpec
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.rewards.context import Context, Response
 from gvm_tasks.rewards.culprits import culprits
 from gvm_tasks.rewards.score import MOST_METRICS, Score, as_score
-from gvm_tasks.rewards.signature import Doubt
 from gvm_tasks.rewards.worker import RewardInfo, load
 from gvm_tasks.workers import credentials
 from gvm_tasks.workers.outages import Service
@@ -44,8 +42,6 @@ class Part:
         target = spec.function or url
         self.label = (f"{spec.name} ({target or spec.type})" if reward.parts else target) or f"reward {spec.type}"
         self._metric_names: set[str] = set()
-        self.warnings: list[str] = []
-        self._doubt: Doubt | None = None
         self._pool = None
         self._judged: deque[Response] = deque(maxlen=_NUM_CONTROLS)
         self.takes_lists = self._has_scored = False
@@ -73,15 +69,14 @@ class Part:
     async def info(self) -> RewardInfo:
         """Wait until the user's function or service is set up, before any `score`. Raises ValueError if that fails."""
         if self._pool is None or self.spec.is_built_in:
-            return RewardInfo(needs_answer=self.spec.is_built_in)
+            return RewardInfo(answer_parameter="answer" if self.spec.is_built_in else "")
         try:
             info = RewardInfo(*await self._pool.info())
         except (LostError, OSError) as error:
             raise UserCodeError(
                 f"{self._field}.function", f"{self.label} cannot be imported ({error})", "correct it"
             ) from error
-        self._doubt, self.takes_lists = info.doubt and Doubt(*info.doubt), info.takes_lists
-        self._warn_about("", {})
+        self.takes_lists = info.takes_lists
         if self._services is not None:
             is_http = self.spec.type == "http"
             self._service = self._services.judge(
@@ -95,8 +90,6 @@ class Part:
 
         `together` stands in for `scope: group`. Raises OutageError, see `Service.call`.
         """
-        for response in responses:
-            self._warn_about(response.answer, response.context.row)
         if self.spec.scope == "group" and self._proves_failures:
             return await self._judge_group(responses)
         if together or self.spec.scope == "group":
@@ -221,10 +214,3 @@ class Part:
         return score._replace(
             metrics={name: metric for name, metric in score.metrics.items() if name in self._metric_names}
         )
-
-    def _warn_about(self, answer: Any, row: Mapping[str, Any]) -> None:
-        """Turn the doubt about the function into a warning, once a row shows that it applies."""
-        doubt = self._doubt
-        if doubt is not None and (not doubt.column or str(row.get(doubt.column, answer)) != str(answer)):
-            self.warnings.append(SpecProblem(f"spec.{self._field}.function", f"{self.spec.function} {doubt.text}"))
-            self._doubt = None

@@ -12,11 +12,12 @@ from gvm_api.spec.reward import Signature
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.chat_probe import ProbeText
 from gvm_tasks.rewards.context import NO_CONTEXT, Context, Response
+from gvm_tasks.rewards.named_columns import NamedColumns, missing_column
 from gvm_tasks.rewards.score import Score
 from gvm_tasks.rewards.signature import Convention, Parameters, is_async
 from gvm_tasks.rewards.trl_call import TrlCall
 from gvm_tasks.workers import imports
-from gvm_tasks.workers.text import CallError, Cause, UserCodeError, raised
+from gvm_tasks.workers.text import CallError, UserCodeError, raised
 
 
 class PythonReward:
@@ -53,7 +54,7 @@ class PythonReward:
             raise self._signature_error(signature)
         self.convention, self.is_async = convention, is_async(self._function)
         self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
-        self.doubt = self._parameters.doubt(convention, field) if self._is_inferred else None
+        self._columns = NamedColumns(self._parameters, convention, is_inferred=self._is_inferred)
 
     def _convention(self, signature: Signature | None) -> Convention | None:
         if self._takes_groups and signature is None:
@@ -79,13 +80,12 @@ class PythonReward:
 
     def columns(self) -> list[str] | None:
         """The names under which the function may read a row's columns. None if it may read any."""
-        convention, parameters = self.convention, self._parameters
-        if convention.kind != "verl" and parameters.reads_any and not convention.is_positional:
+        if self.convention.kind == "trl":
+            return None if self._parameters.reads_any else self._parameters.names
+        roles, names = self.convention.roles.values(), self._columns.names
+        if names is None or "row" in roles:
             return None
-        if convention.kind == "trl":
-            return parameters.names
-        verl_columns = ["data_source", "extra_info"]
-        return [name for name in verl_columns if convention.kind == "verl" or name in convention.roles.values()]
+        return [*names, *(name for name in ("data_source", "extra_info") if name in roles)]
 
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
@@ -105,8 +105,9 @@ class PythonReward:
             return score
         if self.convention.kind == "verl":
             text = completion if context.ending is None else context.ending.transcript
+            keywords = self._taken(_verl_keywords(self._visible_text(text, context), answer, context))
             return await self._await_if_needed(
-                self._call_with_keywords(_verl_keywords(self._visible_text(text, context), answer, context))
+                self._function(**self._columns.cells(context) | keywords | self._arguments)
             )
         return await self._await_if_needed(self._call_plain(self._visible_text(completion, context), answer, context))
 
@@ -116,13 +117,12 @@ class PythonReward:
         return asyncio.run(result) if inspect.iscoroutine(result) else result
 
     def _call_plain(self, text: str, answer: Any, context: Context) -> Any:
-        verl_arguments = _verl_keywords(text, answer, context)
-        values = verl_arguments | {"response": text, "answer": answer, "prompt": context.question}
-        keywords = {name: values[role] for name, role in self.convention.roles.items()}
-        if self.convention.is_positional:
-            return self._function(text, answer, **keywords | self._arguments)
-        columns = dict(context.row) if self._parameters.takes_any else {}
-        return self._function(**columns | keywords | self._arguments)
+        values = _verl_keywords(text, answer, context)
+        values |= {"response": text, "answer": answer, "prompt": context.question, "row": dict(context.row)}
+        roles = self.convention.roles
+        keywords = {name: values[role] for name, role in roles.items()} | self._columns.cells(context)
+        positional = [keywords.pop(name) for name in list(roles)[: self.convention.num_positional]]
+        return self._function(*positional, **keywords | self._arguments)
 
     async def _call_trl(self, responses: Sequence[Response]) -> list[Score | CallError]:
         """Plain rows reach the function as text, as in TRL, unless it is seen to read them as messages."""
@@ -158,11 +158,8 @@ class PythonReward:
     async def _call_trl_once(self, responses: Sequence[Response], *, as_chat: bool) -> list[Score | CallError]:
         call = TrlCall(responses, as_chat=as_chat)
         if missing := self._parameters.required - set(call.keywords):
-            raise CallError(
-                f"needs the column {min(missing)!r}, but the row has {', '.join(responses[0].context.row) or 'none'}",
-                cause=Cause("missing_column", min(missing)),
-            )
-        return call.scores(await self._await_if_needed(self._call_with_keywords(call.keywords)))
+            raise missing_column(min(missing), responses[0].context.row)
+        return call.scores(await self._await_if_needed(self._function(**self._taken(call.keywords) | self._arguments)))
 
     def _for_trl(self, response: Response) -> Response:
         text, answer, context = response
@@ -176,10 +173,9 @@ class PythonReward:
     def _visible_text(self, text: str, context: Context) -> str:
         return thinking.reply(context.frame.opened + text) or "" if self._include_thinking is False else text
 
-    def _call_with_keywords(self, keywords: Mapping[str, Any]) -> Any:
+    def _taken(self, keywords: Mapping[str, Any]) -> dict[str, Any]:
         parameters = self._parameters
-        taken = {name: value for name, value in keywords.items() if parameters.takes_any or name in parameters.names}
-        return self._function(**taken | self._arguments)
+        return {name: value for name, value in keywords.items() if parameters.takes_any or name in parameters.names}
 
     def _signature_error(self, signature: Signature | None) -> SpecError:
         name = self._path.partition(":")[2]
@@ -196,7 +192,7 @@ class PythonReward:
             f"{self._path!r} takes ({self._parameters}){arguments_note}; that {fault}",
             f"write def {name}(completion, answer), TRL's "
             f"{name}(completions, **kwargs) or verl's {name}(data_source, solution_str, ground_truth, extra_info), or "
-            f"set {self._field}.signature, and give other parameters a default or a value in `arguments`",
+            f"set {self._field}.signature, and name other parameters like the row's columns",
         )
 
 

@@ -6,7 +6,7 @@ import inspect
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal
 
 from gvm_api.spec.reward import Signature
 from gvm_tasks.workers.imports import signature_of
@@ -14,11 +14,12 @@ from gvm_tasks.workers.imports import signature_of
 _OF_TRL = {"prompts", "completions", "completion_ids", "environments"}
 _OF_VERL = {"data_source", "solution_str", "ground_truth", "extra_info"}
 
-Role = Literal["response", "answer", "prompt", "data_source", "extra_info"]
+Role = Literal["response", "answer", "prompt", "row", "data_source", "extra_info"]
 _NAMES: dict[Role, tuple[str, ...]] = {
     "response": ("completion", "completions", "response", "solution_str", "prediction", "predict_str", "generation"),
     "answer": ("answer", "label", "ground_truth", "reference", "gold", "target", "expected"),
     "prompt": ("prompt", "prompts", "question"),
+    "row": ("row", "example", "item", "record", "doc"),
     "data_source": ("data_source",),
     "extra_info": ("extra_info",),
 }
@@ -35,29 +36,17 @@ _SUGGESTS_EITHER = re.compile(r"_?(?:answer|ans|label|solution|sol|actual|y)s?")
 _MAY_BE_RESPONSE = re.compile(r"(?:model_|llm_)?(?:output|text|reply|content)s?")
 
 
-class Doubt(NamedTuple):
-    """Why a function may not get what its author expects."""
-
-    text: str
-    column: str = ""
-    """If set, the doubt only arises with a row that has this column, and not as its answer."""
-
-
 @dataclass(frozen=True, slots=True)
 class Convention:
     """How a function is called.
 
-    `plain` passes single values: the response and the answer by position if `is_positional`, and `roles` by name.
+    `plain` passes single values. `roles` says what each parameter is for, and the others get the row's columns.
     """
 
     kind: Literal["plain", "trl", "verl"]
-    is_positional: bool = False
     roles: Mapping[str, Role] = field(default_factory=dict)
-
-    @property
-    def needs_answer(self) -> bool:
-        """Whether the function gets the row's answer."""
-        return self.kind == "verl" or self.is_positional or "answer" in self.roles.values()
+    num_positional: int = 0
+    """So many of the first `roles` are passed by position."""
 
 
 class Parameters:
@@ -103,6 +92,21 @@ class Parameters:
         operands = (instruction.argval for instruction in dis.get_instructions(function))
         return any(name in operand if isinstance(operand, tuple) else name == operand for operand in operands)
 
+    def column_names(self, convention: Convention) -> list[str] | None:
+        """The names under which a function of single values gets columns. None for all.
+
+        Keywords that are only passed on, by a decorator or as in verl's dispatchers, may not fit where they arrive.
+        """
+        named = [name for name in self.names if self._all[name].kind is not inspect.Parameter.POSITIONAL_ONLY]
+        if not (self.names and self.takes_any):
+            return named
+        if hasattr(self._function, "__wrapped__"):
+            inner = Parameters(inspect.unwrap(self._function), self._arguments)
+            return None if inner.takes_any else list(dict.fromkeys([*named, *inner.names[convention.num_positional :]]))
+        if convention.kind == "verl" and inspect.isfunction(self._function):
+            return named if any(each.opname == "DICT_MERGE" for each in dis.get_instructions(self._function)) else None
+        return None
+
     @property
     def are_settings(self) -> bool:
         """Whether there are named parameters, but none with a reward's names. With defaults, this suggests a
@@ -114,38 +118,32 @@ class Parameters:
         """The convention that `reward.signature` sets, or else the names ask for. None if it is unclear, or unfit."""
         names = set(self.names)
         trl = Convention("trl") if self._takes_keywords(names) and (self.takes_any or names & _OF_TRL) else None
-        verl = Convention("verl") if self._takes_keywords(names & _OF_VERL) and self.required <= _OF_VERL else None
+        is_verl = self._takes_keywords(names & _OF_VERL) and self.required <= _OF_VERL
+        verl = Convention("verl", _roles(_OF_VERL)) if is_verl else None
         if signature is not None:
-            return {"plain": self._positional_convention(), "trl": trl, "trl_chat": trl, "verl": verl}[signature]
-        positional = None if self._contradicts_position() else self._positional_convention()
+            return {"plain": self._positional_convention(2), "trl": trl, "trl_chat": trl, "verl": verl}[signature]
+        num_positional = 1 if any(map(self._is_own_setting, self.names[1:2])) else 2
+        positional = None if self._contradicts_position() else self._positional_convention(num_positional)
         if positional and "ground_truth" not in names and any(map(_may_be_answer, self.names[1:2])):
             verl = None  # it would leave out the answer
         if verl and "solution_str" in names and (self.takes_any or names & {"data_source", "extra_info"}):
             return verl
-        if self._asks_for_trl() and (self.takes_any or not positional or {"prompts", "completions"} <= names):
+        is_pair = positional is not None and self.required <= positional.roles.keys()
+        if self._asks_for_trl() and (self.takes_any or not is_pair or {"prompts", "completions"} <= names):
             return trl or positional
-        return positional or (verl if "solution_str" in names else None) or self._named_convention()
+        if positional:
+            return None if self._leaves_position_unclear() else positional
+        return (verl if "solution_str" in names else None) or self._named_convention()
 
     def group_convention(self) -> Convention | None:
         """TRL's convention, which is the only one with lists. None if the function asks for a single response."""
         is_single = _OF_TRL.isdisjoint(self.names) and self.required and self.binds("", "")
         return None if is_single else self.convention("trl")
 
-    def doubt(self, convention: Convention, field: str) -> Doubt | None:
-        """A call by position passes the answer second, but that parameter may be meant for something else."""
-        if not convention.is_positional or len(self.names) < 2:
-            return None
-        first, second, *_ = self.names
-        fact, confirm = f"gets the row's answer as {second}", f"set {field}.signature: plain to confirm that"
-        if first == "completions":
-            return Doubt(f"gets one response and its answer; {confirm}, or trl for lists")
-        if second in _ROLES or _may_be_answer(second) or self._all[second].kind is inspect.Parameter.KEYWORD_ONLY:
-            return None
-        if self._is_setting(second):
-            return Doubt(f"{fact}, in place of its default; {confirm}, or put * before {second} to keep the default")
-        if _may_be_answer(first) and _MAY_BE_RESPONSE.fullmatch(second):
-            return Doubt(f"{fact}, and the response as {first}; {confirm}, or exchange the two parameters")
-        return Doubt(f"{fact}, and not that column; {confirm}, or use TRL's signature for columns", column=second)
+    def _leaves_position_unclear(self) -> bool:
+        """Whether the first parameter may want a list, or the second the response, as in f(sample, output)."""
+        first, second, *_ = [*self.names, "", ""]
+        return first == "completions" or (bool(_MAY_BE_RESPONSE.fullmatch(second)) and not may_be_response(first))
 
     def _asks_for_trl(self) -> bool:
         """Optional parameters with TRL's names do not count in f(completion, answer, prompts=None, **kwargs)."""
@@ -160,31 +158,41 @@ class Parameters:
         is_placeholder = default is None or (isinstance(default, str) and not default)
         return not (name in self.required or is_placeholder or name in ("completion", "answer", "ground_truth"))
 
+    def _is_own_setting(self, name: str) -> bool:
+        """Whether it is a setting that nothing in its name connects with the answer, as in limit=200."""
+        return self._is_setting(name) and not (name in _ROLES or _may_be_answer(name))
+
     def _takes_keywords(self, names: Collection[str]) -> bool:
         return bool(names or self.takes_any) and self.binds(names=names)
 
-    def _positional_convention(self) -> Convention | None:
+    def _positional_convention(self, num_positional: int) -> Convention | None:
+        """The response and the answer by position. A function that does not name them has *0 and *1."""
+        names = [name for name in self.names if self._all[name].kind is not inspect.Parameter.KEYWORD_ONLY]
+        both: tuple[Role, Role] = ("response", "answer")
+        roles = {names[at] if at < len(names) else f"*{at}": role for at, role in enumerate(both[:num_positional])}
+        later = [name for name in self.names if name not in roles]
         # A default such as prompt=JUDGE_PROMPT is a setting of the function, and stays.
-        unset = [name for name in self.names[2:] if name in self.required or self._all[name].default is None]
-        roles = {name: role for name, role in _roles(unset).items() if role not in ("response", "answer")}
-        if self.binds("", "", names=roles):
-            return Convention("plain", is_positional=True, roles=roles)
-        return Convention("plain", is_positional=True) if self.binds("", "") else None
+        unset = [name for name in later if name in self.required or self._all[name].default is None]
+        named = {name: role for name, role in _roles(unset).items() if role not in both}
+        if not self.binds(*roles, names={*named, *self.required.intersection(later)}):
+            return Convention("plain", roles, num_positional) if self.binds(*roles) else None
+        return Convention("plain", roles | named, num_positional)
 
     def _named_convention(self) -> Convention | None:
-        """A call by keywords alone, with roles inferred from the parameters' names.
-
-        Optional parameters only get roles that are still free. None if no parameter is the response, two share a role,
-        or the function cannot be called this way.
-        """
-        roles = _roles([name for name in self.names if name in self.required])
+        """A call by keywords alone, in which each role goes to one parameter. None if none is the response."""
+        roles: dict[str, Role] = {}
         if self._is_reversed():
-            roles |= {self.names[0]: "answer", self.names[1]: "response"}
-        for name, role in _roles(self.names).items():
+            roles = {self.names[0]: "answer", self.names[1]: "response"}
+        by_rank = sorted(
+            _roles(self.names).items(), key=lambda each: (each[0] not in self.required, each[0] != "answer")
+        )
+        for name, role in by_rank:
             if role not in roles.values() and (name in self.names[:2] or not self._is_setting(name)):
-                roles[name] = role
-        is_clear = "response" in roles.values() and len(set(roles.values())) == len(roles)
-        return Convention("plain", roles=roles) if is_clear and self.binds(names=roles) else None
+                roles.setdefault(name, role)
+        if "row" in roles.values() and "response" not in roles.values():
+            roles |= dict.fromkeys(list(filter(_MAY_BE_RESPONSE.fullmatch, self.names))[:1], "response")
+        is_clear = "response" in roles.values() and self.binds(names={*roles, *self.required})
+        return Convention("plain", roles) if is_clear else None
 
     def _is_reversed(self) -> bool:
         """Whether the first two parameters are named like (y_true, y_pred)."""
@@ -228,8 +236,18 @@ def is_async(function: Any) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
 
+def may_be_response(name: str) -> bool:
+    """Whether a parameter's name can mean what the model wrote."""
+    return _ROLES.get(name) == "response" or bool(_MAY_BE_RESPONSE.fullmatch(name) or _SUGGESTS_RESPONSE.search(name))
+
+
+def may_be_either(name: str) -> bool:
+    """Whether a parameter's name can mean the model's answer as well as the row's."""
+    return bool(_SUGGESTS_EITHER.fullmatch(name))
+
+
 def _may_be_answer(name: str) -> bool:
-    return bool(_SUGGESTS_ANSWER.search(name) or _SUGGESTS_EITHER.fullmatch(name))
+    return bool(_SUGGESTS_ANSWER.search(name) or may_be_either(name))
 
 
 def _roles(names: Collection[str]) -> dict[str, Role]:

@@ -4,7 +4,7 @@ import asyncio
 import math
 import threading
 from array import array
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -86,7 +86,7 @@ class Verifier:
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self.columns: set[str] | None = set()
         """The names under which the parts may read a row's columns. None if one may read any."""
-        self.needs_answer = True
+        self._answer_parameters: set[str] = set()
         self._max_iterations = job.algorithm.max_iterations if job else 1
         self._only_reports = job is not None and not job.algorithm.trains_on_reward
         self._parts: dict[str, Part] = {}
@@ -127,10 +127,9 @@ class Verifier:
         """Number of responses waiting to be judged."""
         return sum(list(self._waiting.values()))  # a copy, because another thread removes entries
 
-    @property
-    def warnings(self) -> list[str]:
-        """How functions have been called so far, where their authors may have expected other values."""
-        return [warning for part in self._parts.values() for warning in part.warnings]
+    def needs_answer(self, columns: Collection[str] = ()) -> bool:
+        """Whether a part gets the answer of a row with these columns."""
+        return any(name == "answer" or name not in columns for name in self._answer_parameters)
 
     @property
     def penalised_failures(self) -> list[str]:
@@ -176,7 +175,7 @@ class Verifier:
         self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]], *, together: bool = False
     ) -> list[Verdict]:
         """See `Reward.score_group`, and `submit_group` for `together`."""
-        if not group or (self._only_reports and self.needs_answer and prompt.answer == ""):
+        if not group or (self._only_reports and prompt.answer == "" and self.needs_answer(prompt.row)):
             return [Verdict(reward=None, outcome=None)] * len(group)
         responses = [self._response(prompt, *member) for member in group]
         verdicts = await asyncio.wrap_future(self.submit_group(responses, together=together))
@@ -196,6 +195,7 @@ class Verifier:
         context = Context(
             question=prompt.question,
             row=prompt.row,
+            answer_column=prompt.answer_column,
             source=prompt.source,
             rewards=prompt.rewards,
             token_ids=array("i", rollout.token_ids[start:].astype("intc", copy=False).tobytes()),
@@ -220,7 +220,7 @@ class Verifier:
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
         reads_any = any(info.columns is None for info in infos)
         self.columns = None if reads_any else {name for info in infos for name in info.columns or ()}
-        self.needs_answer = any(info.needs_answer for info in infos)
+        self._answer_parameters = {info.answer_parameter for info in infos} - {""}
 
     async def _close(self) -> None:
         await asyncio.gather(*(part.close() for part in self._parts.values()))

@@ -113,7 +113,7 @@ class RewardWatch:
             f"spec.reward: {message}; such responses count as wrong, and `gvm samples RUN --outcome error` lists them"
             for message in (self._verifier.penalised_failures if self._verifier else ())
         ]
-        remarks = [warning for warning in (*failures, *self._warnings()) if warning not in self._warned]
+        remarks = [warning for warning in failures if warning not in self._warned]
         self._warned.update(remarks)
         if batch.iteration == 1 and self._spec.algorithm.trains_on_reward:
             remarks += self._constant_parts(batch)
@@ -145,9 +145,6 @@ class RewardWatch:
         if num_cut_off := sum(rollout.finish_reason != "stop" for rollout in failed):
             causes["cut_off"] = Rejection(fraction=num_cut_off / num_judged)
         return causes
-
-    def _warnings(self) -> list[str]:
-        return self._verifier.warnings if self._verifier else []
 
     def _constant_parts(self, batch: SampledBatch) -> Iterator[str]:
         """A constant sum is a finding about the run's health, but a constant part would go unnoticed."""
@@ -181,7 +178,7 @@ class RewardWatch:
             is_timeout = usual.outcome == "timeout"
             fix = "raise environment.stepTimeoutSeconds, or correct that" if is_timeout else "correct that"
         else:
-            message, fix = f"reward: {message}", ". ".join([self._suggest_fix(rollouts), *self._warnings()])
+            message, fix = f"reward: {message}", self._suggest_fix(rollouts)
         since = "" if is_hopeless else f" (a third or more, {counted(len(self._poor), 'iteration')} in a row)"
         if not is_hopeless:
             fix += f". If the responses are at fault, catch the error, and {failure_value(_wrong_reward(rollouts))}"

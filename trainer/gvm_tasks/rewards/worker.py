@@ -16,7 +16,6 @@ from gvm_tasks.rewards.pattern import AnswerPattern
 from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.regex import RegexReward
 from gvm_tasks.rewards.score import Score, as_score
-from gvm_tasks.rewards.signature import Doubt
 from gvm_tasks.workers import connections
 from gvm_tasks.workers.serve import in_thread
 from gvm_tasks.workers.text import CallError, raised
@@ -30,11 +29,11 @@ class RewardInfo(NamedTuple):
     """Facts about a reward that are only known in the process that has imported it."""
 
     checksum: str = ""
-    needs_answer: bool = True
-    doubt: Doubt | None = None
     columns: Sequence[str] | None = ()
     """See `PythonReward.columns`."""
     takes_lists: bool = False
+    answer_parameter: str = ""
+    """The parameter that gets the answer, unless the row has a column of that name. Empty without one."""
 
 
 def load(
@@ -56,15 +55,14 @@ def load(
         async def ask(*arguments: Any) -> Score:
             return as_score(await service(*arguments))
 
-        return ask, RewardInfo(needs_answer=False, columns=None)
+        return ask, RewardInfo(columns=None)
     reward = build_reward(part, field)
     if isinstance(reward, PythonReward):
         info = RewardInfo(
             reward.checksum(),
-            reward.convention.needs_answer,
-            reward.doubt,
             reward.columns(),
             reward.convention.kind == "trl",
+            next((name for name, role in reward.convention.roles.items() if role == "answer"), ""),
         )
         if reward.is_async:
             return partial(_await_function, reward), info
@@ -73,7 +71,7 @@ def load(
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     if isinstance(reward, MathReward):
         reward.load()
-    return partial(_call_built_in, part, reward), RewardInfo()
+    return partial(_call_built_in, part, reward), RewardInfo(answer_parameter="answer")
 
 
 def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:

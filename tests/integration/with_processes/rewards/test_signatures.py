@@ -173,7 +173,6 @@ def test_anything_but_a_list_with_one_number_is_refused(value):
 @pytest.mark.parametrize(
     ("function", "arguments", "words"),
     [
-        ("scaled", {}, r"takes \(completion, answer, factor\); .* a value in `arguments`"),
         ("compute_score", {"bonsu": 1}, r"is given the arguments \(bonsu\)"),
         ("broken_factory", {"size": 0}, "raised ZeroDivisionError"),
         ("broken_factory", {"size": 1}, r"takes \(size\)"),
@@ -212,10 +211,10 @@ OF_VERL = {"data_source": "openai/gsm8k", "extra_info": INFO}
 @pytest.mark.parametrize(
     ("parameters", "values"),
     [
-        ("solution_str, ground_truth, **kwargs", ["R", 72, OF_VERL]),
-        ("ground_truth, solution_str, **kwargs", [72, "R", OF_VERL]),
+        ("solution_str, ground_truth, **kwargs", ["R", 72, VERL.row | OF_VERL]),
+        ("ground_truth, solution_str, **kwargs", [72, "R", VERL.row | OF_VERL]),
         ("ground_truth, solution_str", [72, "R"]),
-        ("solution_str, **kwargs", ["R", OF_VERL | {"ground_truth": 72}]),
+        ("solution_str, **kwargs", ["R", VERL.row | OF_VERL | {"ground_truth": 72}]),
         ("solution_str, method='strict', ground_truth=None", ["R", "strict", 72]),
         ("prompt, completion, **kwargs", ["P", "R", VERL.row]),
         ("prompt, response, label", ["P", "R", "72"]),
@@ -234,7 +233,7 @@ OF_VERL = {"data_source": "openai/gsm8k", "extra_info": INFO}
         ("completion, solution=None, target=None", ["R", "72", None]),
         ("text, answer, generation=0", ["R", "72", 0]),
         ("prompt, completion, answer, target=None", ["P", "R", "72", None]),
-        ("completion, answer, completion_ids=None, **kwargs", ["R", "72", None, {}]),
+        ("completion, answer, completion_ids=None, **kwargs", ["R", "72", None, VERL.row]),
         ("y_true, y_pred", ["72", "R"]),
         ("gt, sol", ["72", "R"]),
         ("correctAnswer, modelOutput", ["72", "R"]),
@@ -243,14 +242,28 @@ OF_VERL = {"data_source": "openai/gsm8k", "extra_info": INFO}
         ("answer, reference", ["R", "72"]),
         ("query, answer", ["R", "72"]),
         ("completion, response", ["R", "72"]),
-        ("completion, answer, **kwargs", ["R", "72", {}]),
+        ("completion, answer, **kwargs", ["R", "72", VERL.row]),
+        ("completion, keyword='because'", ["R", "because"]),
+        ("example, output", [VERL.row, "R"]),
+        ("output, row", ["R", VERL.row]),
     ],
 )
 def test_arguments_are_matched_by_name_before_position(received, parameters, values):
     assert received(parameters) == values
 
 
-@pytest.mark.parametrize("parameters", ["prompt, text", "ground_truth, text", "text, completion", "question, answer"])
+@pytest.mark.parametrize(
+    "parameters",
+    [
+        "prompt, text",
+        "ground_truth, text",
+        "question, answer",
+        "answer, output",
+        "sample, output",
+        "item, answer",
+        "completions, answer",
+    ],
+)
 def test_ambiguous_parameter_names_require_an_explicit_signature(received, parameters):
     with pytest.raises(ValueError, match=r"leaves unclear what it is to get; .* set reward\.signature"):
         received(parameters)
@@ -284,31 +297,11 @@ def test_a_signature_that_does_not_fit_is_refused(received):
         ("y_true, y_pred", "y_pred == 'R'", {"signature": "plain"}),
     ],
 )
-def test_clear_names_need_no_warning_and_a_setting_gives_the_other_meaning(tmp_path, parameters, test, other):
+def test_clear_names_decide_and_a_setting_gives_the_other_meaning(tmp_path, parameters, test, other):
     (tmp_path / "either.py").write_text(f"def f({parameters}): return {test}")
     for settings, reward in (({}, 1), (other, 0)):
         with Verifier(RewardSpec(type="python", function="either:f", workers=1, **settings)) as verifier:
             assert verifier.submit("R", "72", Context(question="P", row=VERL.row)).result().reward == reward
-            assert verifier.warnings == []
-
-
-@pytest.mark.parametrize(
-    ("parameters", "words"),
-    [
-        ("completion, keyword='because'", "put * before keyword"),
-        ("answer, output", "exchange the two parameters"),
-        ("completion, choices", "and not that column"),
-        ("completions, answer", "or trl for lists"),
-        ("completion, right", None),
-        ("completion, anything", None),
-        ("completion, *, keyword='because'", None),
-    ],
-)
-def test_a_second_parameter_that_may_not_mean_the_answer_gets_a_warning(tmp_path, parameters, words):
-    (tmp_path / "second.py").write_text(f"def f({parameters}): return 1")
-    with Verifier(RewardSpec(type="python", function="second:f", workers=1)) as verifier:
-        assert verifier.submit("R", "B", Context(row={"choices": ["A", "B"], "right": "B"})).result().reward == 1
-        assert [words in each for each in verifier.warnings] == ([True] if words else [])
 
 
 @pytest.mark.parametrize("function", ["guarded", "guarded_later", "with_get", "reads_prompt"])

@@ -160,8 +160,7 @@ def trl_with_two(completions, answer, **kwargs):
 @functools.wraps(verl)
 def decorated(*args, **kwargs):
     return verl(*args, **kwargs)
-def three(completion, answer, level): ...
-def keyword(completion, *, level): ...
+def keyword(text, *, level): ...
 
 def other_names(solution_str, ground_truth, method="strict"): return 1
 def plural(completions, answers): return 1
@@ -187,16 +186,14 @@ def test_reward_signatures_of_other_trainers_are_supported(name: str) -> None:
 
 
 @pytest.mark.usefixtures("signatures")
-@pytest.mark.parametrize("name", ["three", "keyword"])
-def test_a_function_that_takes_other_arguments_is_refused(name: str) -> None:
-    with pytest.raises(
-        ValueError, match=rf"reward\.function: .* takes \(completion.*write def {name}\(completion, answer"
-    ):
+@pytest.mark.parametrize("name", ["plural", "keyword"])
+def test_a_function_whose_inputs_are_unclear_is_refused(name: str) -> None:
+    with pytest.raises(ValueError, match=rf"reward\.function: .* leaves unclear.*write def {name}\(completion, answer"):
         build_reward(RewardSpec(type="python", function=f"signatures:{name}"))
 
 
 @pytest.mark.usefixtures("signatures")
-@pytest.mark.parametrize("name", ["other_names", "plural", "anything", "adapted", "partial"])
+@pytest.mark.parametrize("name", ["other_names", "anything", "adapted", "partial"])
 def test_any_function_that_takes_two_arguments_is_called(name: str) -> None:
     assert build_reward(RewardSpec(type="python", function=f"signatures:{name}"))("42", "42") == 1
 
