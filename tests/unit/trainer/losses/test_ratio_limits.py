@@ -94,6 +94,17 @@ def test_dppo_weighs_a_token_by_its_ratio_until_its_probability_has_moved_too_fa
     assert stats.means()["clipped"] == (weight == 0)
 
 
+@pytest.mark.parametrize(("now", "weight"), [(0.6, 1.2), (0.95, 0.0)])
+def test_dppo_measures_from_the_server_also_with_the_learners_old_probabilities(now, weight) -> None:
+    rollout = rollout_of("accepted", token_ids=[1], logprobs=[np.log(0.5)])
+    sample = TrainingSample.of(named("a"), rollout, advantage=1.0, weight=1.0)
+    batch = collate([replace(sample, old_logprobs=np.log([now], dtype=np.float32))])  # as in a first update
+    logprobs = torch.tensor([now]).log().requires_grad_()
+    loss = loss_of(AlgorithmSpec.model_validate({"loss": "dppo", "oldLogprobs": "learner"}))
+    value, _ = loss(TokenScores(logprobs, logprobs.detach()), batch)
+    assert torch.autograd.grad(value, logprobs)[0].item() == pytest.approx(-weight, rel=1e-5)
+
+
 def test_the_mask_drops_new_responses_by_their_mean_log_ratio_and_leaves_the_others_as_they_were() -> None:
     given = samples()
     given[2] = replace(given[2], key=("a", "replay", 0))
