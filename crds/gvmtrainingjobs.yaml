@@ -90,11 +90,9 @@ spec:
                     - float32
                     - bfloat16
                     - auto
-                    default: auto
                   trustRemoteCode:
                     type: boolean
                     description: Run Python code from the model's repository, in the servers and the learner. Only some models need it. Read that code and pin `revision` before turning this on.
-                    default: false
                   chatTemplate:
                     type: string
                     description: 'Jinja chat template to use instead of the tokenizer''s own. Unset: the tokenizer''s template.'
@@ -103,7 +101,6 @@ spec:
                     type: object
                     description: 'Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides them for its row.'
                     maxProperties: 32
-                    default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   responseTemplate:
                     type: object
@@ -124,17 +121,14 @@ spec:
                         description: Rank of the adapter's matrices. A higher rank can learn more, but needs more memory.
                         minimum: 1
                         maximum: 4096
-                        default: 16
                       alpha:
                         type: integer
                         description: 'Scale of the adapter: its output is multiplied by alpha / rank.'
                         minimum: 1
-                        default: 32
                       targetModules:
                         type: array
                         description: 'Names of the linear layers to adapt, e.g. [q_proj, v_proj]. Empty: all except the output layer.'
                         maxItems: 64
-                        default: []
                         items:
                           type: string
                           maxLength: 253
@@ -146,7 +140,6 @@ spec:
                         enum:
                         - merged
                         - adapter
-                        default: merged
                       export:
                         type: string
                         description: 'Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete Hugging Face model that includes the adapter. adapter: only the adapter, as
@@ -154,9 +147,8 @@ spec:
                         enum:
                         - merged
                         - adapter
-                        default: merged
                     x-kubernetes-validations:
-                    - rule: '!(self.serving in [''adapter'']&&512.0 < double(self.rank))'
+                    - rule: '!((has(self.serving)&&self.serving==''adapter'')&&512.0<double((has(self.rank)?self.rank:16)))'
                       message: 'rank is more than the 512 that vLLM supports with serving adapter; lower it, or set serving: merged'
                   chatTemplateArgs:
                     type: object
@@ -176,7 +168,6 @@ spec:
                     description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that `datasets` saved, or the hub ID of a Hugging Face data set. Required
                       unless there are `sources`.
                     maxLength: 4096
-                    default: ''
                   config:
                     type: string
                     description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration.'
@@ -185,18 +176,15 @@ spec:
                     type: string
                     description: Split of a hub data set or a directory. Single files have only the split `train`.
                     maxLength: 253
-                    default: train
                   promptField:
                     type: string
                     description: 'Column with the question: either text or a list of chat messages, which CSV files contain as JSON.'
                     maxLength: 253
-                    default: prompt
                   answerField:
                     type: string
                     description: 'Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as ["4", "four"] as an array, and `a.alternatives` also "4,
                       four". Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
                     maxLength: 253
-                    default: answer
                   idField:
                     type: string
                     description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
@@ -214,7 +202,6 @@ spec:
                     type: array
                     description: Several data sets in place of `path`, mixed by weight.
                     maxItems: 32
-                    default: []
                     items:
                       type: object
                       description: One data set of a mixture. Fields that are unset have the value in `dataset`, which describes them.
@@ -303,11 +290,9 @@ spec:
                       of texts gets one line each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers. `{column.entry}` is an entry of an object. The line with `{column?}`
                       is left out where the cell is empty.
                     maxLength: 65536
-                    default: '{prompt}'
                   useChatTemplate:
                     type: boolean
                     description: Apply the chat template, if there is one. Set to false for base models that have one but expect plain text.
-                    default: true
                   showTools:
                     type: boolean
                     description: 'Whether the chat template gets the functions in a row''s column `tools`. Unset: yes.'
@@ -318,7 +303,6 @@ spec:
                   shuffle:
                     type: boolean
                     description: Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed.
-                    default: true
                   maxImagePixels:
                     type: integer
                     description: 'Larger images are scaled down to this many pixels. Unset: 524288. One of more than 64 million is refused.'
@@ -342,20 +326,12 @@ spec:
                   message: path is missing; add it, or sources
                 - rule: '!(has(self.path)&&size(self.path) > 0&&has(self.sources)&&size(self.sources) > 0)'
                   message: path is not used next to sources; remove it, or make it one of them
-                - rule: '!(!self.sources.all(a,self.sources.exists_one(b,a.name==b.name)))'
+                - rule: '!(has(self.sources)&&!self.sources.all(a,self.sources.exists_one(b,a.name==b.name)))'
                   message: sources name is used twice; give each source a different name
               reward:
                 type: object
                 description: How responses are judged.
-                default:
-                  type: math
-                  retries: 3
-                  parts: []
-                  skipSpecialTokens: true
-                  requireFinished: false
-                  timeoutSeconds: 5.0
-                  workers: 2
-                  workerMemoryGib: 4.0
+                default: {}
                 properties:
                   type:
                     type: string
@@ -368,7 +344,6 @@ spec:
                     - python
                     - http
                     - environment
-                    default: math
                   pattern:
                     type: string
                     description: 'Regular expression. math and exact: its one group captures the final answer; the last match counts. Unset: math looks for an answer that the response declares, and exact
@@ -416,7 +391,6 @@ spec:
                       it is not judged. Attempts during an outage do not count.'
                     minimum: 0
                     maximum: 10
-                    default: 3
                   includeThinking:
                     type: boolean
                     description: 'Whether the reward sees a response''s reasoning (`<think>...</think>`). If not, it gets the text after it, or nothing if the reasoning never ends. Unset: only the types
@@ -441,15 +415,13 @@ spec:
                     type: array
                     description: Several rewards in place of `type`. A response gets their weighted sum, and is not judged if one of them fails. A function for TRL that returns None is left out of the sum.
                     maxItems: 16
-                    default: []
                     items:
                       type: object
                       description: One term of a reward that is a weighted sum.
                       properties:
                         type:
                           type: string
-                          description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted answer as text. regex: search the response for a pattern. python: call your
-                            own function. http: ask a service. environment: take what the environment or the agent gives.'
+                          description: As spec.reward.type.
                           enum:
                           - math
                           - exact
@@ -459,18 +431,15 @@ spec:
                           - environment
                         pattern:
                           type: string
-                          description: 'Regular expression. math and exact: its one group captures the final answer; the last match counts. Unset: math looks for an answer that the response declares, and
-                            exact compares the whole response. regex: a response that matches is accepted; `{answer}` is replaced by the row''s answer.'
+                          description: As spec.reward.pattern.
                           maxLength: 65536
                         function:
                           type: string
-                          description: Function for the type python, as `package.module:function`, plain or async. It takes (completion, answer) and returns a number or a bool, or has the signature of a
-                            reward for TRL or verl.
+                          description: As spec.reward.function.
                           maxLength: 253
                         signature:
                           type: string
-                          description: 'How `function` is called. plain: with the response and the answer, by position. trl, verl: as by that trainer. trl_chat: with messages even if the rows are plain
-                            text. Unset: the names of its required parameters decide.'
+                          description: As spec.reward.signature.
                           enum:
                           - plain
                           - trl
@@ -478,45 +447,39 @@ spec:
                           - verl
                         scope:
                           type: string
-                          description: 'What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare them; timeoutSeconds and concurrency then count groups.
-                            Unset: one response, and a function that is found to compare responses is refused.'
+                          description: As spec.reward.scope.
                           enum:
                           - response
                           - group
                         arguments:
                           type: object
-                          description: 'python: further keyword arguments. A function or class that takes just these is called once, and has to return the reward function. http: further fields of each request.'
+                          description: As spec.reward.arguments.
                           x-kubernetes-preserve-unknown-fields: true
                         url:
                           type: string
-                          description: Address for the type http. It gets a POST with the JSON fields prompt, response, label (the answer) and row, and replies with a number, or an object with `score` or
-                            `reward`.
+                          description: As spec.reward.url.
                           maxLength: 2048
                         headers:
                           type: object
-                          description: 'Headers for the type http, with variables of the learner in place of keys: {Authorization: "Bearer ${KEY}"}.'
+                          description: As spec.reward.headers.
                           maxProperties: 8
                           additionalProperties:
                             type: string
                             maxLength: 253
                         retries:
                           type: integer
-                          description: 'For the type http: further attempts for a response that gets a timeout, a lost connection, or the status 408, 429 or 5xx, while the service judges others. If all
-                            fail, it is not judged. Attempts during an outage do not count.'
+                          description: As spec.reward.retries.
                           minimum: 0
                           maximum: 10
                         includeThinking:
                           type: boolean
-                          description: 'Whether the reward sees a response''s reasoning (`<think>...</think>`). If not, it gets the text after it, or nothing if the reasoning never ends. Unset: only the
-                            types python and http see reasoning, and so does a `pattern` that contains one of the tags.'
+                          description: As spec.reward.includeThinking.
                         requireOrder:
                           type: boolean
-                          description: 'math, exact. true: an array or a list such as `1, 2` needs all its items in order. false: any item of an array is correct, and math takes a list in any order. Unset:
-                            likewise, but many such answers are refused.'
+                          description: As spec.reward.requireOrder.
                         ignore:
                           type: array
-                          description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of a single letter. Both: `order`, with which an array or
-                            a list needs all its items. Unset: none.'
+                          description: As spec.reward.ignore.
                           maxItems: 3
                           items:
                             type: string
@@ -550,23 +513,23 @@ spec:
                       required:
                       - name
                       x-kubernetes-validations:
-                      - rule: '!(has(self.type)&&self.type in [''regex'']&&!(has(self.pattern)))'
+                      - rule: '!(has(self.type)&&self.type==''regex''&&!(has(self.pattern)))'
                         message: 'type regex needs `pattern`; add pattern: ''...{answer}...'''
-                      - rule: '!(has(self.type)&&self.type in [''python'']&&!(has(self.__function__)))'
+                      - rule: '!(has(self.type)&&self.type==''python''&&!(has(self.__function__)))'
                         message: 'type python needs `function`; add function: package.module:function'
-                      - rule: '!(has(self.type)&&self.type in [''http'']&&!(has(self.url)))'
+                      - rule: '!(has(self.type)&&self.type==''http''&&!(has(self.url)))'
                         message: 'type http needs `url`; add url: http://judge:8000/score'
                       - rule: '!(has(self.pattern)&&has(self.type)&&self.type in [''python'',''http'',''environment''])'
                         message: pattern is not used by type python, http or environment; remove it
-                      - rule: '!(has(self.__function__)&&!(has(self.type)&&self.type in [''python'']))'
+                      - rule: '!(has(self.__function__)&&!(has(self.type)&&self.type==''python''))'
                         message: 'function is only used by type python; remove it, or set type: python'
                       - rule: '!(has(self.__function__)&&!(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                         message: function is not a function's name; write package.module:function
-                      - rule: '!(has(self.scope)&&self.scope in [''group'']&&!(has(self.type)&&self.type in [''python'']))'
+                      - rule: '!(has(self.scope)&&self.scope==''group''&&!(has(self.type)&&self.type==''python''))'
                         message: scope group only works with type python; move it next to a `function`, or remove it
-                      - rule: '!(has(self.scope)&&self.scope in [''group'']&&has(self.signature)&&self.signature in [''plain'',''verl''])'
+                      - rule: '!(has(self.scope)&&self.scope==''group''&&has(self.signature)&&self.signature in [''plain'',''verl''])'
                         message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
-                      - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type in [''http'']))'
+                      - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type==''http''))'
                         message: 'url and headers are only used by type http; remove them, or set type: http'
                       - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                         message: url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers
@@ -585,12 +548,10 @@ spec:
                     type: boolean
                     description: Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is one of them. The tags around reasoning, such as `<think>`,
                       always stay, and a special token that ends a response never does.
-                    default: true
                   requireFinished:
                     type: boolean
                     description: Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or its own if that is negative. Set it if the reward takes the
                       last number, which may be correct by luck.
-                    default: false
                   failureReward:
                     type: number
                     description: 'The whole reward of a response that makes the reward or the environment fail or time out, while they work for others to its prompt. It counts as rejected. Outages never
@@ -606,12 +567,10 @@ spec:
                     description: Seconds allowed for judging one response, or for one request to a service. See failureReward.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 5.0
                   workers:
                     type: integer
                     description: Number of processes that judge responses, for each part. Raise it if the metric gvm_queue_depth shows a growing verifier queue.
                     minimum: 1
-                    default: 2
                   concurrency:
                     type: integer
                     description: 'Responses that are judged at the same time, by each part. Unset: 512 for services and async functions, and one per worker for plain functions. Above `workers`, plain functions
@@ -623,25 +582,24 @@ spec:
                     description: Memory of one verifier process (GiB). One that takes more is killed, and the outcome is `error`. Raise it for a function that loads a model; all workers together have to
                       fit into the learner's memory.
                     minimum: 0.25
-                    default: 4.0
                 x-kubernetes-validations:
-                - rule: '!(has(self.type)&&self.type in [''regex'']&&!(has(self.pattern)))'
+                - rule: '!(has(self.type)&&self.type==''regex''&&!(has(self.pattern)))'
                   message: 'type regex needs `pattern`; add pattern: ''...{answer}...'''
-                - rule: '!(has(self.type)&&self.type in [''python'']&&!(has(self.__function__)))'
+                - rule: '!(has(self.type)&&self.type==''python''&&!(has(self.__function__)))'
                   message: 'type python needs `function`; add function: package.module:function'
-                - rule: '!(has(self.type)&&self.type in [''http'']&&!(has(self.url)))'
+                - rule: '!(has(self.type)&&self.type==''http''&&!(has(self.url)))'
                   message: 'type http needs `url`; add url: http://judge:8000/score'
                 - rule: '!(has(self.pattern)&&has(self.type)&&self.type in [''python'',''http'',''environment''])'
                   message: pattern is not used by type python, http or environment; remove it
-                - rule: '!(has(self.__function__)&&!(has(self.type)&&self.type in [''python'']))'
+                - rule: '!(has(self.__function__)&&!(has(self.type)&&self.type==''python''))'
                   message: 'function is only used by type python; remove it, or set type: python'
                 - rule: '!(has(self.__function__)&&!(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: function is not a function's name; write package.module:function
-                - rule: '!(has(self.scope)&&self.scope in [''group'']&&!(has(self.type)&&self.type in [''python'']))'
+                - rule: '!(has(self.scope)&&self.scope==''group''&&!(has(self.type)&&self.type==''python''))'
                   message: scope group only works with type python; move it next to a `function`, or remove it
-                - rule: '!(has(self.scope)&&self.scope in [''group'']&&has(self.signature)&&self.signature in [''plain'',''verl''])'
+                - rule: '!(has(self.scope)&&self.scope==''group''&&has(self.signature)&&self.signature in [''plain'',''verl''])'
                   message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
-                - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type in [''http'']))'
+                - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type==''http''))'
                   message: 'url and headers are only used by type http; remove them, or set type: http'
                 - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                   message: url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers
@@ -649,11 +607,11 @@ spec:
                   message: 'headers need a variable in each value, because a job is no place for keys; write Authorization: ''Bearer ${JUDGE_KEY}'', and set JUDGE_KEY in learner.env'
                 - rule: '!(has(self.pattern)&&self.pattern.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                   message: pattern contains the control character of an escape; use single quotes for text with \
-                - rule: '!(has(self.parts)&&size(self.parts) > 0&&(!(self.type in [''math''])||has(self.pattern)))'
+                - rule: '!(has(self.parts)&&size(self.parts) > 0&&(!((!has(self.type)||self.type==''math''))||has(self.pattern)))'
                   message: parts replace type and its settings; move them into a part
-                - rule: '!(!self.parts.all(a,self.parts.exists_one(b,a.name==b.name)))'
+                - rule: '!(has(self.parts)&&!self.parts.all(a,self.parts.exists_one(b,a.name==b.name)))'
                   message: parts name is used twice; give each part a different name
-                - rule: '!(size(self.parts) > 1&&!(has(self.acceptBy)))'
+                - rule: '!(has(self.parts)&&size(self.parts) > 1&&!(has(self.acceptBy)))'
                   message: 'parts need acceptBy, the part that says if an answer is correct; add acceptBy: NAME'
                 - rule: '!(has(self.acceptBy)&&!(has(self.parts)&&size(self.parts) > 0))'
                   message: acceptBy is not the name of a part; remove it
@@ -669,7 +627,6 @@ spec:
                       sets.
                     minLength: 1
                     maxLength: 4096
-                    default: .
                   configMap:
                     type: string
                     description: A ConfigMap with the folder's files, from `kubectl create configmap NAME --from-file=PATH`. It holds up to 1 MiB, and no subfolders. `gvm run` ignores it.
@@ -694,7 +651,6 @@ spec:
                     type: array
                     description: Functions that the model may call, each as `package.module:function`. They need type hints and a docstring, like TRL's `tools`, and may be async.
                     maxItems: 128
-                    default: []
                     items:
                       type: string
                       pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
@@ -715,18 +671,15 @@ spec:
                     type: integer
                     description: Largest number of the model's turns in an episode. An episode that reaches it is judged as it is, and counts as cut off.
                     minimum: 1
-                    default: 16
                   stepTimeoutSeconds:
                     type: number
                     description: Seconds allowed for one call of a tool, or for an agent between two requests. After that its process is killed, and the episode counts as a timeout, not as a wrong answer.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 30.0
                   maxToolResultTokens:
                     type: integer
                     description: A tool's result is cut after this many tokens.
                     minimum: 1
-                    default: 512
                   concurrency:
                     type: integer
                     description: 'Number of episodes that run at the same time, each in a process of its own. Unset: as many samples as the servers draw at the same time, but at most 256.'
@@ -735,7 +688,6 @@ spec:
                     type: number
                     description: Memory of one episode's process (GiB). One that takes more is killed, and the outcome is `error`.
                     minimum: 0.25
-                    default: 4.0
                 x-kubernetes-validations:
                 - rule: '!(!(has(self.agent))&&!((has(self.class)||has(self.tools)&&size(self.tools) > 0)))'
                   message: 'environment needs `tools`, `class` or `agent`; add tools: [package.module:function]'
@@ -756,36 +708,31 @@ spec:
                         maxLength: 4096
                       config:
                         type: string
-                        description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration.'
+                        description: As spec.dataset.config.
                         maxLength: 253
                       split:
                         type: string
-                        description: Split of a hub data set or a directory. Single files have only the split `train`.
+                        description: As spec.dataset.split.
                         maxLength: 253
-                        default: train
                       promptField:
                         type: string
-                        description: 'Column with the question: either text or a list of chat messages, which CSV files contain as JSON.'
+                        description: As spec.dataset.promptField.
                         maxLength: 253
-                        default: prompt
                       answerField:
                         type: string
-                        description: 'Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as ["4", "four"] as an array, and `a.alternatives` also
-                          "4, four". Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
+                        description: As spec.dataset.answerField.
                         maxLength: 253
-                        default: answer
                       idField:
                         type: string
-                        description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
+                        description: As spec.dataset.idField.
                         maxLength: 253
                       imageField:
                         type: string
-                        description: 'Column with an image or a list of them: paths relative to the data file, bytes as `datasets` saves them, or URLs. If the messages contain their images, name their column.
-                          "": none. Unset: that of `dataset`, or none.'
+                        description: As spec.dataset.imageField.
                         maxLength: 253
                       limit:
                         type: integer
-                        description: 'Number of rows to use, from the first one. Unset: all rows.'
+                        description: As spec.dataset.limit.
                         minimum: 1
                     required:
                     - path
@@ -794,7 +741,6 @@ spec:
                     description: Column with the response, as text or messages. If it has a whole conversation, all assistant turns are learned. Empty rows are left out, as are those with a question of
                       an evaluation set.
                     maxLength: 253
-                    default: response
                   contextFields:
                     type: array
                     description: Further columns that the model reads, unless they are empty. `system` becomes the system message, and `history` the earlier turns. Any other, such as Alpaca's `input`, follows
@@ -816,7 +762,6 @@ spec:
                     type: integer
                     description: Examples per step, on all ranks together. learner.microBatchTokens limits the memory.
                     minimum: 1
-                    default: 16
                   learningRate:
                     type: number
                     description: 'Constant learning rate of these steps. Unset: 2e-5, or 2e-4 with model.lora.'
@@ -828,17 +773,7 @@ spec:
                 type: object
                 description: The update rule, and how long to train.
                 default:
-                  maxIterations: 100
-                  weights: prompt_mean
-                  maskTruncated: false
-                  dualClip: 3.0
-                  cispoCap: 5.0
-                  klCoefficient: 0.0
-                  replay:
-                    maxAge: 32
-                  oldLogprobs: rollout
-                  importanceCap: 2.0
-                  seed: 0
+                  replay: {}
                 properties:
                   name:
                     type: string
@@ -865,7 +800,6 @@ spec:
                     type: integer
                     description: Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers.
                     minimum: 1
-                    default: 100
                   samplesPerIteration:
                     type: integer
                     description: 'The batch: responses that are sampled in each iteration. Unset: 128 without GPUs and 512 with them, or what promptsPerIteration and allocation.samplesPerPrompt give, if
@@ -892,11 +826,9 @@ spec:
                     - prompt_mean
                     - sequence_mean
                     - token_mean
-                    default: prompt_mean
                   maskTruncated:
                     type: boolean
                     description: Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages and weights of the prompt's other responses are still calculated from all of them.
-                    default: false
                   loss:
                     type: string
                     description: 'How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response, whose ratio is the geometric mean over its tokens; it
@@ -934,13 +866,11 @@ spec:
                         description: "Factor of KL(\u03C0, \u03C0_teacher) in each token's loss."
                         minimum: 0
                         exclusiveMinimum: true
-                        default: 1.0
                       clip:
                         type: number
                         description: "Limit on log \u03C0_teacher \u2212 log \u03C0 in the gradient, in nats and in both directions."
                         minimum: 0
                         exclusiveMinimum: true
-                        default: 10.0
                       sizeRatio:
                         type: number
                         description: 'The teacher''s active parameters divided by the policy''s, for the reported cost. Unset: read from `path`; with `url`, 1 and a warning.'
@@ -973,13 +903,11 @@ spec:
                     description: Limit on the loss of responses with a negative advantage, as a multiple of that advantage (dual-clip PPO). Not used by raft and raftpp.
                     minimum: 1
                     exclusiveMinimum: true
-                    default: 3.0
                   cispoCap:
                     type: number
                     description: Largest weight of a token with loss cispo. TRL calls it epsilon_high.
                     minimum: 1
                     exclusiveMinimum: true
-                    default: 5.0
                   maskMismatchAbove:
                     type: number
                     description: 'Do not train on a new response whose log-probabilities on the learner and on the server differ by more than this, in nats, as a mean over its tokens with signs. With oldLogprobs
@@ -991,12 +919,10 @@ spec:
                     description: Weight of the KL divergence from the initial model, or the result of `sft`. At 0 that model is not kept. raft and raftpp only measure it on accepted responses, as the paper's
                       code does, and do not hold back the others.
                     minimum: 0
-                    default: 0.0
                   replay:
                     type: object
                     description: Training again on accepted responses from earlier iterations.
-                    default:
-                      maxAge: 32
+                    default: {}
                     properties:
                       responsesPerIteration:
                         type: integer
@@ -1008,20 +934,17 @@ spec:
                         type: integer
                         description: Iterations after which a stored response is discarded.
                         minimum: 1
-                        default: 32
                   oldLogprobs:
                     type: string
                     description: 'Where the old log-probabilities of the importance ratio come from. rollout: the server that sampled the response. learner: an additional forward pass of the learner.'
                     enum:
                     - learner
                     - rollout
-                    default: rollout
                   importanceCap:
                     type: number
                     description: Largest weight of a token when correcting for differences between the probabilities that learner and server compute (truncated importance sampling). 0 turns the correction
                       off.
                     minimum: 0
-                    default: 2.0
                   maxStaleness:
                     type: integer
                     description: 'How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and training take turns. 1: the servers draw the next iteration''s
@@ -1034,70 +957,50 @@ spec:
                     description: Seed for prompt order, sampling and initialisation.
                     minimum: 0
                     maximum: 4294967295
-                    default: 0
                   partialCredit:
                     type: boolean
                     description: Retired.
                 x-kubernetes-validations:
-                - rule: '!(has(self.promptsPerIteration)&&double((has(self.promptsPerIteration)?self.promptsPerIteration:1024)) < double((has(self.updatesPerIteration)?self.updatesPerIteration:1)))'
+                - rule: '!(has(self.promptsPerIteration)&&double(self.promptsPerIteration)<double((has(self.updatesPerIteration)?self.updatesPerIteration:1)))'
                   message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt
-                - rule: '!(0.0 < double(self.importanceCap)&&double(self.importanceCap) < 1.0)'
+                - rule: '!(0.0<double((has(self.importanceCap)?self.importanceCap:2.0))&&double((has(self.importanceCap)?self.importanceCap:2.0))<1.0)'
                   message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn it off
-                - rule: '!(0.0 < double((has(self.maxStaleness)?self.maxStaleness:0))&&!(0.0 < double(self.importanceCap))&&((has(self.name)&&self.name in [''raft''])||self.oldLogprobs in [''learner'']))'
+                - rule: '!(0.0<double((has(self.maxStaleness)?self.maxStaleness:0))&&!(0.0<double((has(self.importanceCap)?self.importanceCap:2.0)))&&((has(self.name)&&self.name==''raft'')||(has(self.oldLogprobs)&&self.oldLogprobs==''learner'')))'
                   message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for with importanceCap 0 and name raft or oldLogprobs learner; set importanceCap: 2'
                 - rule: '!(!((!has(self.loss)||self.loss in [''clip'',''gspo'',''cispo'',''dppo'']))&&!((has(self.loss)?self.loss:''clip'').matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: loss is not a function's name; write clip, gspo, cispo, dppo or package.module:function
                 - rule: '!(has(self.advantage)&&!(self.advantage.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: advantage is not a function's name; write package.module:function
-                - rule: '!((has(self.loss)&&self.loss in [''gspo'',''cispo'',''dppo''])&&(has(self.name)&&self.name in [''raft'']))'
+                - rule: '!((has(self.loss)&&self.loss in [''gspo'',''cispo'',''dppo''])&&(has(self.name)&&self.name==''raft''))'
                   message: 'loss gspo, cispo or dppo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
-                - rule: '!((has(self.loss)&&self.loss in [''gspo''])&&self.oldLogprobs in [''rollout''])'
+                - rule: '!((has(self.loss)&&self.loss==''gspo'')&&(!has(self.oldLogprobs)||self.oldLogprobs==''rollout''))'
                   message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!((!has(self.name)||self.name in [''grpo'',''dr_grpo'',''rloo''])))||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(!((!has(self.baseline)||self.baseline==''group''))&&!((!has(self.name)||self.name in [''grpo'',''dr_grpo'',''rloo''])))||has(self.baseline)&&self.baseline==''token'''
                   message: 'baseline weighted is for grpo, dr_grpo, rloo, not for name raft, raftpp or maxrl; set name: grpo, or remove baseline'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!(self.weights in [''prompt_mean'']))||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(!((!has(self.baseline)||self.baseline==''group''))&&!((!has(self.weights)||self.weights==''prompt_mean'')))||has(self.baseline)&&self.baseline==''token'''
                   message: 'baseline weighted is biased with weights sequence_mean or token_mean, because a baseline does not cancel out if a response''s weight depends on its length; set weights: prompt_mean,
                     or baseline: group'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&(has(self.loss)&&self.loss in [''gspo'']))||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(!((!has(self.baseline)||self.baseline==''group''))&&(has(self.loss)&&self.loss==''gspo''))||has(self.baseline)&&self.baseline==''token'''
                   message: 'baseline weighted is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.maskTruncated)||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(!((!has(self.baseline)||self.baseline==''group''))&&(has(self.maskTruncated)?self.maskTruncated:false))||has(self.baseline)&&self.baseline==''token'''
                   message: 'baseline weighted is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false, or baseline:
                     group'
-                - rule: '!(!(has(self.teacher))&&has(self.rewardWeight)&&!(self.rewardWeight in [1.0]))'
+                - rule: '!(!(has(self.teacher))&&has(self.rewardWeight)&&!(self.rewardWeight==1.0))'
                   message: rewardWeight needs a teacher; add teacher, or remove it
-                - rule: '!(has(self.teacher)&&(has(self.name)&&self.name in [''raft'',''raftpp''])&&!(has(self.rewardWeight)&&self.rewardWeight in [0.0]))'
+                - rule: '!(has(self.teacher)&&(has(self.name)&&self.name in [''raft'',''raftpp''])&&!(has(self.rewardWeight)&&self.rewardWeight==0.0))'
                   message: 'teacher scores all responses, but name raft or raftpp only trains on accepted ones; set name: grpo, or rewardWeight: 0'
-                - rule: '!(has(self.teacher)&&!((!has(self.baseline)||self.baseline in [''group''])))||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(has(self.teacher)&&!((!has(self.baseline)||self.baseline==''group'')))||has(self.baseline)&&self.baseline==''token'''
                   message: teacher does not work with baseline weighted; remove baseline
-                - rule: '!(has(self.teacher)&&has(self.replay.responsesPerIteration)&&0.0 < double(self.replay.responsesPerIteration))'
+                - rule: '!(has(self.teacher)&&has(self.replay.responsesPerIteration)&&0.0<double(self.replay.responsesPerIteration))'
                   message: teacher scores the policy's new responses, but replay.responsesPerIteration is above 0; remove that
-                - rule: '!(has(self.advantage)&&((has(self.name)&&self.name in [''raft'',''raftpp''])||!((!has(self.baseline)||self.baseline in [''group'']))))||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(has(self.advantage)&&((has(self.name)&&self.name in [''raft'',''raftpp''])||!((!has(self.baseline)||self.baseline==''group''))))||has(self.baseline)&&self.baseline==''token'''
                   message: 'advantage compares all samples of a prompt, which raft, raftpp and baseline weighted do not; set name: grpo, and remove baseline'
               allocation:
                 type: object
                 description: How the sampling budget is divided among the prompts.
                 default:
-                  groupSize: 8
-                  exploration: 0.1
-                  pilotSamples: 4
-                  revisitPilotSamples: 0
-                  pilotReuse: auto
-                  minSamples: 1
-                  maxSamples: 64
-                  alpha: 0.001
-                  beta: 2.0
-                  prior:
-                    accepted: 1.0
-                    rejected: 1.0
-                    source: predicted
-                  discount: 0.98
-                  memory: 2.0
-                  gradNorm:
-                    parameters: embeddings
-                    smoothing: 0.5
-                    source: lagged
-                  measureVariance: true
-                  parity: none
+                  prior: {}
+                  gradNorm: {}
                 properties:
                   policy:
                     type: string
@@ -1135,24 +1038,20 @@ spec:
                     type: integer
                     description: 'For a policy of your own: samples for each prompt that it samples at all.'
                     minimum: 2
-                    default: 8
                   exploration:
                     type: number
                     description: 'gvm_auto: keeps prompts from being ignored for good. Every prompt is sampled at least this share as often as under a random choice.'
                     minimum: 0
                     maximum: 1
                     exclusiveMaximum: true
-                    default: 0.1
                   pilotSamples:
                     type: integer
                     description: 'gvm_paper: samples that estimate the acceptance rate and gradient norm when a prompt is first visited; 0 relies on the prior.'
                     minimum: 0
-                    default: 4
                   revisitPilotSamples:
                     type: integer
                     description: 'gvm_paper: pilot samples when a prompt is visited again. 0, because earlier results usually suffice.'
                     minimum: 0
-                    default: 0
                   pilotReuse:
                     type: string
                     description: 'gvm_paper: whether pilot samples are trained on. pooled: together with the others, which is unbiased only with gradNorm.source lagged. fixed: with a constant weight for
@@ -1162,35 +1061,27 @@ spec:
                     - pooled
                     - fixed
                     - discard
-                    default: auto
                   minSamples:
                     type: integer
                     description: 'gvm_auto: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. With a fitted baseline, gvm_auto chooses 2 or 4. gvm_paper: minimum number
                       of samples per prompt after the pilot.'
                     minimum: 0
-                    default: 1
                   maxSamples:
                     type: integer
                     description: Maximum number of samples per prompt in an iteration; with gvm_paper, after the pilot.
                     minimum: 1
-                    default: 64
                   alpha:
                     type: number
                     description: "gvm_paper: regulariser \u03B1. A larger value spends fewer samples on prompts that are hardly ever solved."
                     minimum: 0
-                    default: 0.001
                   beta:
                     type: number
                     description: "gvm_paper: regulariser \u03B2. A larger value cuts off rarely solved prompts more sharply."
                     minimum: 1
-                    default: 2.0
                   prior:
                     type: object
                     description: Prior on the acceptance rate of prompts that have not been sampled yet.
-                    default:
-                      source: predicted
-                      accepted: 1.0
-                      rejected: 1.0
+                    default: {}
                     properties:
                       source:
                         type: string
@@ -1200,19 +1091,16 @@ spec:
                         - predicted
                         - population
                         - fixed
-                        default: predicted
                       accepted:
                         type: number
                         description: 'gvm_paper: how many accepted samples the prior is worth.'
                         minimum: 0
                         exclusiveMinimum: true
-                        default: 1.0
                       rejected:
                         type: number
                         description: 'gvm_paper: how many rejected samples the prior is worth.'
                         minimum: 0
                         exclusiveMinimum: true
-                        default: 1.0
                   knownRates:
                     type: object
                     description: 'Acceptance rates that are known before the run. They may be those of another model: the run learns how far to trust them. Needs policy gvm_auto. Unset: none.'
@@ -1233,7 +1121,6 @@ spec:
                         description: Number of results that a rate without counts is worth; the default is a usual group. From a log, each prompt's latest visits are used until they have this many.
                         minimum: 1
                         maximum: 4096
-                        default: 8
                     x-kubernetes-validations:
                     - rule: '!(!((has(self.column))!=(has(self.path))))'
                       message: 'knownRates needs exactly one of column and path; write e.g. column: pass_rate'
@@ -1243,20 +1130,15 @@ spec:
                     maximum: 1
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 0.98
                   memory:
                     type: number
                     description: 'gvm_paper: upper limit on the total weight of a prompt''s earlier results, in samples, so that a few new results can outweigh them.'
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 2.0
                   gradNorm:
                     type: object
                     description: The gradient norm G that policy gvm_paper allocates by.
-                    default:
-                      parameters: embeddings
-                      source: lagged
-                      smoothing: 0.5
+                    default: {}
                     properties:
                       parameters:
                         type: string
@@ -1266,7 +1148,6 @@ spec:
                         - head
                         - embeddings
                         - adapter
-                        default: embeddings
                       source:
                         type: string
                         description: 'lagged: G comes from earlier visits and from similar prompts, so pilot samples can be used for training without bias. current: G comes from this iteration''s pilot
@@ -1274,25 +1155,21 @@ spec:
                         enum:
                         - lagged
                         - current
-                        default: lagged
                       smoothing:
                         type: number
                         description: "Weight of the latest visit in the moving average of G\xB2."
                         maximum: 1
                         minimum: 0
                         exclusiveMinimum: true
-                        default: 0.5
                   measureVariance:
                     type: boolean
                     description: 'gvm_paper: measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Turning it off saves GPU memory on the learner.'
-                    default: true
                   parity:
                     type: string
                     description: 'reference: reproduce the plans of the paper''s code exactly (no prior, no minimum, its rounding). For comparisons only.'
                     enum:
                     - none
                     - reference
-                    default: none
                   tokensPerPrompt:
                     type: number
                     description: Retired.
@@ -1306,30 +1183,26 @@ spec:
                     type: string
                     description: Retired.
                 x-kubernetes-validations:
-                - rule: '!(!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0))||has(self.policy)&&self.policy
+                - rule: '!(!((has(self.parity)&&self.parity==''reference''))&&double((has(self.maxSamples)?self.maxSamples:64))<(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy==''gvm_auto'')?0.5:8.0))||has(self.policy)&&self.policy
                     in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
-                    in [''gvm_auto''])?0.5:8.0)))&&(has(self.policy)&&self.policy in [''gvm_paper'',''uniform'']))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy==''gvm_auto'')?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy==''gvm_auto'')?0.5:8.0)))&&(has(self.policy)&&self.policy
+                    in [''gvm_paper'',''uniform'']))'
                   message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_auto'
-                - rule: '!(self.parity in [''reference'']&&!((has(self.policy)&&self.policy in [''gvm_paper''])))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!((has(self.parity)&&self.parity==''reference'')&&!((has(self.policy)&&self.policy==''gvm_paper'')))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: 'parity reference needs policy gvm_paper, not another one; set policy: gvm_paper'
-                - rule: '!(has(self.knownRates)&&!((!has(self.policy)||self.policy in [''gvm_auto''])))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!(has(self.knownRates)&&!((!has(self.policy)||self.policy==''gvm_auto'')))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: 'knownRates does not work with policy other than gvm_auto; set policy: gvm_auto'
-                - rule: '!(((!has(self.policy)||self.policy in [''gvm_auto''])||(has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference'']))&&double(self.maxSamples) < double(self.minSamples))||has(self.policy)&&self.policy
+                - rule: '!(((!has(self.policy)||self.policy==''gvm_auto'')||(has(self.policy)&&self.policy==''gvm_paper'')&&!((has(self.parity)&&self.parity==''reference'')))&&double((has(self.maxSamples)?self.maxSamples:64))<double((has(self.minSamples)?self.minSamples:1)))||has(self.policy)&&self.policy
                     in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: maxSamples is less than minSamples; raise it
-                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0)
-                    < double(self.pilotSamples) + double(self.minSamples))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!((has(self.policy)&&self.policy==''gvm_paper'')&&!((has(self.parity)&&self.parity==''reference''))&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy==''gvm_auto'')?0.5:8.0)<double((has(self.pilotSamples)?self.pilotSamples:4))+double((has(self.minSamples)?self.minSamples:1)))'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0)
-                    < double(self.revisitPilotSamples) + double(self.minSamples))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!((has(self.policy)&&self.policy==''gvm_paper'')&&!((has(self.parity)&&self.parity==''reference''))&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy==''gvm_auto'')?0.5:8.0)<double((has(self.revisitPilotSamples)?self.revisitPilotSamples:0))+double((has(self.minSamples)?self.minSamples:1)))'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source
-                    in [''current''])||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!((has(self.policy)&&self.policy==''gvm_paper'')&&!((has(self.parity)&&self.parity==''reference''))&&0.0<double((has(self.pilotSamples)?self.pilotSamples:4))+double((has(self.revisitPilotSamples)?self.revisitPilotSamples:0))&&(has(self.pilotReuse)&&self.pilotReuse==''pooled'')&&(has(self.gradNorm.source)&&self.gradNorm.source==''current''))'
                   message: 'pilotReuse pooled is biased with gradNorm.source current (n depends on the pooled gradients); set gradNorm.source: lagged or pilotReuse: fixed'
-                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''fixed'']&&self.minSamples
-                    in [0])||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                - rule: '!((has(self.policy)&&self.policy==''gvm_paper'')&&!((has(self.parity)&&self.parity==''reference''))&&0.0<double((has(self.pilotSamples)?self.pilotSamples:4))+double((has(self.revisitPilotSamples)?self.revisitPilotSamples:0))&&(has(self.pilotReuse)&&self.pilotReuse==''fixed'')&&(has(self.minSamples)&&self.minSamples==0))'
                   message: 'pilotReuse fixed needs minSamples of at least 1, not 0; set minSamples: 1'
               rollout:
                 type: object
@@ -1337,9 +1210,9 @@ spec:
                 default:
                   imagePullSecrets: []
                   resources:
-                    claims: []
-                    limits: {}
                     requests: {}
+                    limits: {}
+                    claims: []
                   env: []
                   envFrom: []
                   nodeSelector: {}
@@ -1350,16 +1223,6 @@ spec:
                   securityContext: {}
                   podTemplate: {}
                   replicas: 1
-                  colocate: false
-                  maxResponseTokens: 3072
-                  temperature: 1.0
-                  topP: 1.0
-                  stop: []
-                  stopTokenIds: []
-                  concurrency: 256
-                  requestTimeoutSeconds: 600.0
-                  requestRetries: 3
-                  sharedMemory: 8Gi
                   engineArgs: {}
                 properties:
                   image:
@@ -1596,28 +1459,23 @@ spec:
                     description: 'Let servers and learner take turns on the same GPUs: the servers sleep while the learner trains, and the learner moves its memory to the host while they sample. The job
                       needs half the GPUs, but each switch takes a few seconds, and the host needs memory for a copy of the model per server. In a cluster, the servers run in the learner''s pod, which gets
                       the CPU and memory of both. Servers on CPUs do not sleep.'
-                    default: false
                   maxResponseTokens:
                     type: integer
                     description: Longest response, in tokens. Longer ones are cut off there and judged as they are. The default is that of the paper's code.
                     minimum: 1
-                    default: 3072
                   temperature:
                     type: number
                     description: Sampling temperature of training samples. The learner computes its probabilities at the same temperature, so training improves the policy as it is sampled at this temperature.
                     minimum: 0.01
                     maximum: 2
-                    default: 1.0
                   topP:
                     type: number
                     description: Nucleus sampling of training samples. Must be 1, because any other value samples from a different distribution than the one being trained.
-                    default: 1.0
                   stop:
                     type: array
                     description: Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps the text, up to the end of the token that completes it. Built-in rewards ignore
                       it, unless the answer needs it.
                     maxItems: 16
-                    default: []
                     items:
                       type: string
                       minLength: 1
@@ -1627,7 +1485,6 @@ spec:
                     type: array
                     description: 'Tokens that end a response as the model''s EOS does: they are trained on, but the reward does not see them.'
                     maxItems: 16
-                    default: []
                     items:
                       type: integer
                       minimum: 0
@@ -1637,25 +1494,21 @@ spec:
                     description: Most responses that one server generates at the same time (vLLM's max-num-seqs), for each copy of the model if engineArgs sets data-parallel-size. The learner sends fewer
                       if no more of the usual length fit the server's KV cache. Raise it for small models on large GPUs, and lower it if a server runs out of GPU memory.
                     minimum: 1
-                    default: 256
                   requestTimeoutSeconds:
                     type: number
                     description: Seconds in which a server generates nothing, after which its unfinished samples are requested from another server, but at least 0.1 s for each of maxResponseTokens. Also
                       how long to wait while no server answers at all. Raise it for models that take longer to load.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 600.0
                   requestRetries:
                     type: integer
                     description: How many times a request is retried after a server accepted it and then failed.
                     minimum: 0
-                    default: 3
                   sharedMemory:
                     type: string
                     description: Size of /dev/shm, through which the processes of one server communicate.
                     pattern: ^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+|[KMGTPE]i|[numkMGTPE])?$
                     maxLength: 32
-                    default: 8Gi
                   engineArgs:
                     type: object
                     description: 'Additional options for vLLM by their command-line names, e.g. {gpu-memory-utilization: 0.85}. false is passed as --no-NAME.'
@@ -1667,7 +1520,7 @@ spec:
                   message: env GVM_* is set by the operator; remove it
                 - rule: '!(self.volumes.exists(v,v.name in [''run'',''job'',''shm'',''tmp'']))'
                   message: volumes name (run, job, shm, tmp) is already used; choose another name for the volume
-                - rule: '!(!(self.topP in [1.0]))'
+                - rule: '!(!((!has(self.topP)||self.topP==1.0)))'
                   message: 'topP other than 1 would sample from a different distribution than the one being trained; set topP: 1'
               learner:
                 type: object
@@ -1675,9 +1528,9 @@ spec:
                 default:
                   imagePullSecrets: []
                   resources:
-                    claims: []
-                    limits: {}
                     requests: {}
+                    limits: {}
+                    claims: []
                   env: []
                   envFrom: []
                   nodeSelector: {}
@@ -1687,35 +1540,22 @@ spec:
                   volumeMounts: []
                   securityContext: {}
                   podTemplate: {}
-                  replicas: 1
-                  processesPerNode: 1
-                  zeroStage: 2
-                  learningRateSchedule: constant
-                  weightDecay: 0.01
-                  adamBetas:
-                  - 0.9
-                  - 0.999
-                  maxGradNorm: 1.0
-                  offload: none
-                  deepspeed: {}
-                  sharedMemory: 8Gi
-                  collectiveTimeoutSeconds: 1800.0
                   reportTo: []
                 properties:
                   image:
                     type: string
-                    description: 'Container image. Unset: the operator''s default for this role.'
+                    description: As spec.rollout.image.
                     maxLength: 1024
                   imagePullPolicy:
                     type: string
-                    description: 'When to pull the container image. Unset: Kubernetes'' default.'
+                    description: As spec.rollout.imagePullPolicy.
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                   imagePullSecrets:
                     type: array
-                    description: Secrets for pulling container images, in addition to the operator's own.
+                    description: As spec.rollout.imagePullSecrets.
                     maxItems: 16
                     default: []
                     items:
@@ -1732,7 +1572,7 @@ spec:
                     - name
                   resources:
                     type: object
-                    description: CPU, memory and GPUs of the main container.
+                    description: As spec.rollout.resources.
                     default:
                       requests: {}
                       limits: {}
@@ -1740,7 +1580,7 @@ spec:
                     properties:
                       requests:
                         type: object
-                        description: 'Resources to reserve when scheduling, e.g. {cpu: 4, memory: 16Gi}.'
+                        description: As spec.rollout.resources.requests.
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -1750,7 +1590,7 @@ spec:
                           minimum: 0
                       limits:
                         type: object
-                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb count as GPUs.'
+                        description: As spec.rollout.resources.limits.
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -1760,7 +1600,7 @@ spec:
                           minimum: 0
                       claims:
                         type: array
-                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims for other devices into podTemplate.
+                        description: As spec.rollout.resources.claims.
                         maxItems: 32
                         default: []
                         items:
@@ -1773,7 +1613,7 @@ spec:
                               maxLength: 253
                             request:
                               type: string
-                              description: 'One request of the claim. Unset: everything the claim allocates.'
+                              description: As spec.rollout.resources.claims[].request.
                               maxLength: 253
                           required:
                           - name
@@ -1786,7 +1626,7 @@ spec:
                       message: requests entry for GPUs differs from limits; set GPUs in limits only
                   env:
                     type: array
-                    description: Environment variables, as in Kubernetes (name, and value or valueFrom).
+                    description: As spec.rollout.env.
                     maxItems: 256
                     default: []
                     items:
@@ -1800,14 +1640,14 @@ spec:
                           minLength: 1
                         value:
                           type: string
-                          description: Value of the variable, unless valueFrom is set.
+                          description: As spec.rollout.env[].value.
                       x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
                     - name
                   envFrom:
                     type: array
-                    description: Secrets or ConfigMaps whose keys become environment variables, e.g. a Hugging Face token.
+                    description: As spec.rollout.envFrom.
                     maxItems: 64
                     default: []
                     items:
@@ -1824,7 +1664,7 @@ spec:
                       maxLength: 63
                   tolerations:
                     type: array
-                    description: Taints to tolerate, e.g. those of GPU or spot nodes.
+                    description: As spec.rollout.tolerations.
                     maxItems: 64
                     default: []
                     items:
@@ -1833,12 +1673,12 @@ spec:
                     x-kubernetes-list-type: atomic
                   affinity:
                     type: object
-                    description: Affinity rules, as in Kubernetes.
+                    description: As spec.rollout.affinity.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   volumes:
                     type: array
-                    description: Additional volumes of the pod.
+                    description: As spec.rollout.volumes.
                     maxItems: 64
                     default: []
                     items:
@@ -1856,7 +1696,7 @@ spec:
                     - name
                   volumeMounts:
                     type: array
-                    description: Where the main container mounts the additional volumes.
+                    description: As spec.rollout.volumeMounts.
                     maxItems: 64
                     default: []
                     items:
@@ -1879,24 +1719,24 @@ spec:
                     - mountPath
                   securityContext:
                     type: object
-                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security Standard.
+                    description: As spec.rollout.securityContext.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   priorityClassName:
                     type: string
-                    description: 'Priority class of the pods. Unset: the cluster''s default.'
+                    description: As spec.rollout.priorityClassName.
                     maxLength: 253
                   schedulerName:
                     type: string
-                    description: 'Scheduler for the pods. Unset: the cluster''s default.'
+                    description: As spec.rollout.schedulerName.
                     maxLength: 253
                   maxUnavailable:
                     type: integer
-                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset: no PodDisruptionBudget is created.'
+                    description: As spec.rollout.maxUnavailable.
                     minimum: 0
                   podTemplate:
                     type: object
-                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched by name.
+                    description: As spec.rollout.podTemplate.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
@@ -1910,7 +1750,7 @@ spec:
                         properties:
                           containers:
                             type: array
-                            description: Changes to containers, matched by name, and additional containers.
+                            description: As spec.rollout.podTemplate.spec.containers.
                             items:
                               type: object
                               required:
@@ -1918,7 +1758,7 @@ spec:
                               properties:
                                 name:
                                   type: string
-                                  description: 'Name of the container: vllm, allocator, learner, or another.'
+                                  description: As spec.rollout.podTemplate.spec.containers[].name.
                                   minLength: 1
                               x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-list-type: map
@@ -1930,13 +1770,11 @@ spec:
                     description: Number of nodes, with one pod each.
                     minimum: 1
                     maximum: 1024
-                    default: 1
                   processesPerNode:
                     type: integer
                     description: 'Processes per pod: one for each of its GPUs.'
                     minimum: 1
                     maximum: 64
-                    default: 1
                   zeroStage:
                     type: integer
                     description: 'DeepSpeed ZeRO stage. 0: every GPU holds everything. 1: the optimiser state is split across GPUs. 2: gradients too. 3: parameters too. Raise it if memory is short. With
@@ -1946,7 +1784,6 @@ spec:
                     - 1
                     - 2
                     - 3
-                    default: 2
                   learningRate:
                     type: number
                     description: 'AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4.'
@@ -1967,20 +1804,15 @@ spec:
                     - constant
                     - linear
                     - cosine
-                    default: constant
                   weightDecay:
                     type: number
                     description: AdamW weight decay.
                     minimum: 0
-                    default: 0.01
                   adamBetas:
                     type: array
                     description: AdamW decay rates of the first and second moments.
                     minItems: 2
                     maxItems: 2
-                    default:
-                    - 0.9
-                    - 0.999
                     items:
                       type: number
                       minimum: 0
@@ -1999,7 +1831,6 @@ spec:
                     description: L2 norm to which gradients are clipped.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 1.0
                   microBatchTokens:
                     type: integer
                     description: 'Tokens that one process handles at a time. Lower it if the learner runs out of GPU memory. Unset: 16384, or the longest sequence if that is more.'
@@ -2021,25 +1852,21 @@ spec:
                     - none
                     - optimizer
                     - all
-                    default: none
                   deepspeed:
                     type: object
                     description: Additional DeepSpeed configuration, merged over the generated one. It cannot have an optimizer or a scheduler; use learningRate, learningRateSchedule, warmupSteps, weightDecay
                       and adamBetas instead.
-                    default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   sharedMemory:
                     type: string
                     description: Size of /dev/shm, which NCCL and data loaders use.
                     pattern: ^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+|[KMGTPE]i|[numkMGTPE])?$
                     maxLength: 32
-                    default: 8Gi
                   collectiveTimeoutSeconds:
                     type: number
                     description: Seconds after which a hanging collective operation fails the learner, which then restarts from the last checkpoint.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 1800.0
                   reportTo:
                     type: array
                     description: 'Where else to send each iteration''s metrics. tensorboard: event files in the run directory. wandb: Weights & Biases; pass WANDB_API_KEY through envFrom. mlflow: set MLFLOW_TRACKING_URI
@@ -2064,9 +1891,9 @@ spec:
                 default:
                   imagePullSecrets: []
                   resources:
-                    claims: []
-                    limits: {}
                     requests: {}
+                    limits: {}
+                    claims: []
                   env: []
                   envFrom: []
                   nodeSelector: {}
@@ -2076,22 +1903,21 @@ spec:
                   volumeMounts: []
                   securityContext: {}
                   podTemplate: {}
-                  requestTimeoutSeconds: 60.0
                 properties:
                   image:
                     type: string
-                    description: 'Container image. Unset: the operator''s default for this role.'
+                    description: As spec.rollout.image.
                     maxLength: 1024
                   imagePullPolicy:
                     type: string
-                    description: 'When to pull the container image. Unset: Kubernetes'' default.'
+                    description: As spec.rollout.imagePullPolicy.
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                   imagePullSecrets:
                     type: array
-                    description: Secrets for pulling container images, in addition to the operator's own.
+                    description: As spec.rollout.imagePullSecrets.
                     maxItems: 16
                     default: []
                     items:
@@ -2108,7 +1934,7 @@ spec:
                     - name
                   resources:
                     type: object
-                    description: CPU, memory and GPUs of the main container.
+                    description: As spec.rollout.resources.
                     default:
                       requests: {}
                       limits: {}
@@ -2116,7 +1942,7 @@ spec:
                     properties:
                       requests:
                         type: object
-                        description: 'Resources to reserve when scheduling, e.g. {cpu: 4, memory: 16Gi}.'
+                        description: As spec.rollout.resources.requests.
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -2126,7 +1952,7 @@ spec:
                           minimum: 0
                       limits:
                         type: object
-                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb count as GPUs.'
+                        description: As spec.rollout.resources.limits.
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -2136,7 +1962,7 @@ spec:
                           minimum: 0
                       claims:
                         type: array
-                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims for other devices into podTemplate.
+                        description: As spec.rollout.resources.claims.
                         maxItems: 32
                         default: []
                         items:
@@ -2149,7 +1975,7 @@ spec:
                               maxLength: 253
                             request:
                               type: string
-                              description: 'One request of the claim. Unset: everything the claim allocates.'
+                              description: As spec.rollout.resources.claims[].request.
                               maxLength: 253
                           required:
                           - name
@@ -2162,7 +1988,7 @@ spec:
                       message: requests entry for GPUs differs from limits; set GPUs in limits only
                   env:
                     type: array
-                    description: Environment variables, as in Kubernetes (name, and value or valueFrom).
+                    description: As spec.rollout.env.
                     maxItems: 256
                     default: []
                     items:
@@ -2176,14 +2002,14 @@ spec:
                           minLength: 1
                         value:
                           type: string
-                          description: Value of the variable, unless valueFrom is set.
+                          description: As spec.rollout.env[].value.
                       x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
                     - name
                   envFrom:
                     type: array
-                    description: Secrets or ConfigMaps whose keys become environment variables, e.g. a Hugging Face token.
+                    description: As spec.rollout.envFrom.
                     maxItems: 64
                     default: []
                     items:
@@ -2200,7 +2026,7 @@ spec:
                       maxLength: 63
                   tolerations:
                     type: array
-                    description: Taints to tolerate, e.g. those of GPU or spot nodes.
+                    description: As spec.rollout.tolerations.
                     maxItems: 64
                     default: []
                     items:
@@ -2209,12 +2035,12 @@ spec:
                     x-kubernetes-list-type: atomic
                   affinity:
                     type: object
-                    description: Affinity rules, as in Kubernetes.
+                    description: As spec.rollout.affinity.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   volumes:
                     type: array
-                    description: Additional volumes of the pod.
+                    description: As spec.rollout.volumes.
                     maxItems: 64
                     default: []
                     items:
@@ -2232,7 +2058,7 @@ spec:
                     - name
                   volumeMounts:
                     type: array
-                    description: Where the main container mounts the additional volumes.
+                    description: As spec.rollout.volumeMounts.
                     maxItems: 64
                     default: []
                     items:
@@ -2255,24 +2081,24 @@ spec:
                     - mountPath
                   securityContext:
                     type: object
-                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security Standard.
+                    description: As spec.rollout.securityContext.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   priorityClassName:
                     type: string
-                    description: 'Priority class of the pods. Unset: the cluster''s default.'
+                    description: As spec.rollout.priorityClassName.
                     maxLength: 253
                   schedulerName:
                     type: string
-                    description: 'Scheduler for the pods. Unset: the cluster''s default.'
+                    description: As spec.rollout.schedulerName.
                     maxLength: 253
                   maxUnavailable:
                     type: integer
-                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset: no PodDisruptionBudget is created.'
+                    description: As spec.rollout.maxUnavailable.
                     minimum: 0
                   podTemplate:
                     type: object
-                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched by name.
+                    description: As spec.rollout.podTemplate.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
@@ -2286,7 +2112,7 @@ spec:
                         properties:
                           containers:
                             type: array
-                            description: Changes to containers, matched by name, and additional containers.
+                            description: As spec.rollout.podTemplate.spec.containers.
                             items:
                               type: object
                               required:
@@ -2294,7 +2120,7 @@ spec:
                               properties:
                                 name:
                                   type: string
-                                  description: 'Name of the container: vllm, allocator, learner, or another.'
+                                  description: As spec.rollout.podTemplate.spec.containers[].name.
                                   minLength: 1
                               x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-list-type: map
@@ -2306,7 +2132,6 @@ spec:
                     description: Seconds that the learner waits for an answer before it repeats the request.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 60.0
                 x-kubernetes-validations:
                 - rule: '!(self.env.exists(e,e.name.startsWith(''GVM_'')))'
                   message: env GVM_* is set by the operator; remove it
@@ -2315,11 +2140,7 @@ spec:
               weightSync:
                 type: object
                 description: How new weights get from the learner to the servers.
-                default:
-                  backend: http
-                  medium: Disk
-                  timeoutSeconds: 600.0
-                  paritySamples: 4
+                default: {}
                 properties:
                   backend:
                     type: string
@@ -2329,7 +2150,6 @@ spec:
                     - http
                     - filesystem
                     - nccl
-                    default: http
                   medium:
                     type: string
                     description: 'http: where pods keep the weights during a sync. Memory spares the nodes'' disks, but counts towards memory limits: once the model''s size for each server, and twice for
@@ -2337,18 +2157,15 @@ spec:
                     enum:
                     - Disk
                     - Memory
-                    default: Disk
                   timeoutSeconds:
                     type: number
                     description: Seconds allowed for updating all servers. Raise it for large models on slow networks.
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 600.0
                   paritySamples:
                     type: integer
                     description: Sequences per server on which log-probabilities are compared with the learner's, if training does not do it.
                     minimum: 1
-                    default: 4
                   parityTolerance:
                     type: number
                     description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the learner fails. Unset: in bfloat16 or with an FP8 cache, four times the model''s
@@ -2358,19 +2175,15 @@ spec:
               evaluation:
                 type: object
                 description: Held-out accuracy.
-                default:
-                  everyIterations: 5
-                  beforeTraining: true
+                default: {}
                 properties:
                   everyIterations:
                     type: integer
                     description: Iterations between evaluations.
                     minimum: 1
-                    default: 5
                   beforeTraining:
                     type: boolean
                     description: Whether the initial model is evaluated too, and the result of `sft`.
-                    default: true
                   datasets:
                     type: array
                     description: 'Held-out sets. The first gives the job''s accuracy, and decides which checkpoint is best. Unset: rows of the training set, or of each source. []: no evaluation.'
@@ -2385,7 +2198,7 @@ spec:
                           maxLength: 4096
                         config:
                           type: string
-                          description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration.'
+                          description: As spec.dataset.config.
                           maxLength: 253
                         split:
                           type: string
@@ -2393,25 +2206,23 @@ spec:
                           maxLength: 253
                         promptField:
                           type: string
-                          description: 'Column with the question: either text or a list of chat messages, which CSV files contain as JSON.'
+                          description: As spec.dataset.promptField.
                           maxLength: 253
                         answerField:
                           type: string
-                          description: 'Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as ["4", "four"] as an array, and `a.alternatives` also
-                            "4, four". Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
+                          description: As spec.dataset.answerField.
                           maxLength: 253
                         idField:
                           type: string
-                          description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
+                          description: As spec.dataset.idField.
                           maxLength: 253
                         imageField:
                           type: string
-                          description: 'Column with an image or a list of them: paths relative to the data file, bytes as `datasets` saves them, or URLs. If the messages contain their images, name their
-                            column. "": none. Unset: that of `dataset`, or none.'
+                          description: As spec.dataset.imageField.
                           maxLength: 253
                         limit:
                           type: integer
-                          description: 'Number of rows to use, from the first one. Unset: all rows.'
+                          description: As spec.dataset.limit.
                           minimum: 1
                         name:
                           type: string
@@ -2469,7 +2280,7 @@ spec:
                       required:
                       - name
                       x-kubernetes-validations:
-                      - rule: '!(has(self.samples)&&1.0 < double(self.samples)&&!(has(self.temperature)&&0.0 < double(self.temperature)))'
+                      - rule: '!(has(self.samples)&&1.0<double(self.samples)&&!(has(self.temperature)&&0.0<double(self.temperature)))'
                         message: 'samples at temperature 0 would all be the same; set a temperature above 0, or samples: 1'
                       - rule: '!(has(self.passAt)&&self.passAt.exists(k,k > (has(self.samples)?self.samples:1)))'
                         message: passAt is more than samples; raise samples to that or more
@@ -2506,18 +2317,13 @@ spec:
                 x-kubernetes-validations:
                 - rule: '!(has(self.stop)&&has(self.datasets)&&!(has(self.datasets)&&size(self.datasets) > 0))'
                   message: stop needs a score; add a set to datasets
-                - rule: '!(has(self.stop)&&(has(self.metric)&&(has(self.metric)&&self.metric in [''reward''])&&has(self.stop.atAccuracy)||(has(self.metric)&&(!has(self.metric)||self.metric in [''accuracy''])||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
+                - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric==''reward''&&has(self.stop.atAccuracy)||(has(self.metric)&&self.metric==''accuracy''||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
                   message: 'stop has a target for another metric; use atAccuracy with metric: accuracy, and atReward with metric: reward'
               storage:
                 type: object
                 description: Where checkpoints, samples and metrics are kept.
                 default:
-                  claimRetentionPolicy: Retain
                   volume: {}
-                  checkpointEveryIterations: 5
-                  keepLast: 2
-                  keepBest: true
-                  saveSamples: true
                 properties:
                   existingClaim:
                     type: string
@@ -2550,7 +2356,6 @@ spec:
                     enum:
                     - Delete
                     - Retain
-                    default: Retain
                   volume:
                     type: object
                     description: 'A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able to share it.'
@@ -2563,20 +2368,16 @@ spec:
                     type: integer
                     description: Iterations between checkpoints. The last iteration always writes one.
                     minimum: 1
-                    default: 5
                   keepLast:
                     type: integer
                     description: Number of recent checkpoints to keep.
                     minimum: 1
-                    default: 2
                   keepBest:
                     type: boolean
                     description: Link the best model as checkpoints/best. Every run keeps its best good checkpoint, and that of sft.
-                    default: true
                   saveSamples:
                     type: boolean
                     description: Keep every sample of every iteration, for `gvm samples` and reports.
-                    default: true
                   mirror:
                     type: object
                     description: 'Upload checkpoints and records to an object store in the background, and restore an empty run directory from there. Unset: the volume has the only copy.'
@@ -2597,7 +2398,6 @@ spec:
                         maximum: 86400
                         minimum: 0
                         exclusiveMinimum: true
-                        default: 120.0
                     required:
                     - url
                 x-kubernetes-validations:
@@ -2608,17 +2408,13 @@ spec:
               runPolicy:
                 type: object
                 description: Restarts, deadlines, and what happens when the job ends.
-                default:
-                  backoffLimit: 3
-                  startupDeadlineSeconds: 1800
-                  cleanupPolicy: Running
+                default: {}
                 properties:
                   backoffLimit:
                     type: integer
                     description: How many times the learner may be restarted after failures of its own. Pods that are deleted, or that Kubernetes removes, e.g. from a drained node, do not count.
                     minimum: 0
                     maximum: 1000
-                    default: 3
                   activeDeadlineSeconds:
                     type: integer
                     description: 'Seconds after which a job that is still running fails. Unset: no limit.'
@@ -2628,7 +2424,6 @@ spec:
                     description: Seconds the job may spend without training (waiting for a node, pulling container images, loading the model) before it fails. Progress, e.g. of a restore, renews it. Time
                       in a Kueue queue or waiting for a lost node does not count.
                     minimum: 1
-                    default: 1800
                   outageDeadlineSeconds:
                     type: integer
                     description: 'Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has stopped working, before it restarts. Unset: 1800, in which a judge that is itself
@@ -2651,7 +2446,6 @@ spec:
                     - Running
                     - All
                     - None
-                    default: Running
                   suspend:
                     type: boolean
                     description: 'Deprecated: write spec.suspend. The job is suspended while either is true.'
@@ -2689,116 +2483,101 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
-            - rule: '!(self.dataset.sources.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
+            - rule: '!(has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.rewards)&&!s.rewards.all(name,(has(self.reward.parts)&&self.reward.parts.exists(e,e.name==name)))))'
               message: dataset.sources.rewards is not one of reward.parts, or is repeated; write names from there
-            - rule: '!(has(self.evaluation.datasets)&&self.evaluation.datasets.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
+            - rule: '!(has(self.evaluation.datasets)&&self.evaluation.datasets.exists(s,has(s.rewards)&&!s.rewards.all(name,(has(self.reward.parts)&&self.reward.parts.exists(e,e.name==name)))))'
               message: evaluation.datasets.rewards is not one of reward.parts, or is repeated; write names from there
-            - rule: '!(has(self.evaluation.datasets)&&self.evaluation.datasets.exists(s,has(s.source)&&!self.dataset.sources.exists(entry,entry.name==s.source)))'
+            - rule: '!(has(self.evaluation.datasets)&&self.evaluation.datasets.exists(s,has(s.source)&&!(has(self.dataset.sources)&&self.dataset.sources.exists(e,e.name==s.source))))'
               message: evaluation.datasets.source is not one of dataset.sources; write names from there
-            - rule: '!(has(self.evaluation.stop)&&!(self.storage.keepBest))'
+            - rule: '!(has(self.evaluation.stop)&&!((has(self.storage.keepBest)?self.storage.keepBest:true)))'
               message: 'evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true'
-            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
                 > 0))'
               message: environment does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
                 > 0))'
               message: sft does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.sft.dataset.imageField)&&size(self.sft.dataset.imageField) > 0)'
               message: sft does not work with images; remove imageField
             - rule: '!(has(self.sft)&&has(self.environment))'
               message: sft learns single responses, so it does not work with environment; remove one of them
-            - rule: '!(has(self.sft)&&has(self.sft.dataset)&&self.dataset.sources.exists(s,has(s.systemPrompt)||has(s.promptTemplate)||has(s.rewards)&&size(s.rewards) > 0))'
+            - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.systemPrompt)||has(s.promptTemplate)||has(s.rewards)&&size(s.rewards) > 0))'
               message: sft.dataset does not work with dataset.sources that have their own templates or rewards; remove it, and give the sources a column of responses
-            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
                 > 0))'
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!(self.rollout.temperature in [1.0]))'
+            - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!((!has(self.rollout.temperature)||self.rollout.temperature==1.0)))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path
-            - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.algorithm.promptsPerIteration)&&has(self.allocation.samplesPerPrompt)&&((double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
-                * (double(self.allocation.samplesPerPrompt)) + 0.5 < double(self.algorithm.samplesPerIteration)||double(self.algorithm.samplesPerIteration) + 1.0 < (double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
-                * (double(self.allocation.samplesPerPrompt))))'
+            - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.algorithm.promptsPerIteration)&&has(self.allocation.samplesPerPrompt)&&((double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))*(double(self.allocation.samplesPerPrompt))+0.5<double(self.algorithm.samplesPerIteration)||double(self.algorithm.samplesPerIteration)+1.0<(double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))*(double(self.allocation.samplesPerPrompt))))'
               message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; set a multiple of samplesPerPrompt, and at most two of the three"
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!((!has(self.allocation.policy)||self.allocation.policy
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||has(self.reward.parts)&&self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!((!has(self.allocation.policy)||self.allocation.policy
                 in [''gvm_auto'',''uniform''])))||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
               message: 'allocation.policy gvm_paper (or your own) may sample a prompt only once or in two stages, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0])||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||has(self.reward.parts)&&self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt==1.0)'
               message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(!has(self.allocation.policy)||self.allocation.policy
-                in [''gvm_auto''])&&(self.allocation.maxSamples in [1]||((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0 < double(self.allocation.samplesPerPrompt))))||has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||has(self.reward.parts)&&self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(!has(self.allocation.policy)||self.allocation.policy==''gvm_auto'')&&((has(self.allocation.maxSamples)&&self.allocation.maxSamples==1)||((has(self.algorithm.name)&&self.algorithm.name
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline==''group'')))&&double((has(self.allocation.minSamples)?self.allocation.minSamples:1))<2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0<double(self.allocation.samplesPerPrompt))))||has(self.algorithm.baseline)&&self.algorithm.baseline==''token'''
               message: 'allocation.policy gvm_auto draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set algorithm.baseline: group with grpo, or set allocation.minSamples:
                 4, with maxSamples at least as high'
-            - rule: '!(has(self.algorithm.teacher)&&has(self.allocation.policy)&&!((has(self.allocation.policy)&&self.allocation.policy in [''uniform''])))||has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+            - rule: '!(has(self.algorithm.teacher)&&has(self.allocation.policy)&&!(self.allocation.policy==''uniform''))||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
               message: 'algorithm.teacher does not work with allocation.policy other than uniform, which chooses prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt: 8}'
-            - rule: '!(has(self.algorithm.advantage)&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'']))||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+            - rule: '!(has(self.algorithm.advantage)&&(has(self.allocation.policy)&&self.allocation.policy==''gvm_paper''))'
               message: 'algorithm.advantage is biased with allocation.policy gvm_paper, under which a prompt''s results decide its number of samples; set policy: gvm_auto or uniform'
-            - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
+            - rule: '!((has(self.allocation.parity)&&self.allocation.parity==''reference'')&&(has(self.allocation.pilotSamples)&&self.allocation.pilotSamples==0))'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
-            - rule: '!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto''])&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline
-                in [''token'']'
+            - rule: '!((!has(self.allocation.policy)||self.allocation.policy==''gvm_auto'')&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline==''group'')))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight==0.0))&&(has(self.allocation.maxSamples)&&self.allocation.maxSamples==1))||has(self.algorithm.baseline)&&self.algorithm.baseline==''token'''
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
-            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
-                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))||has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt==1.0&&!((((has(self.algorithm.name)&&self.algorithm.name
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline==''group'')))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight==0.0))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))||has(self.algorithm.baseline)&&self.algorithm.baseline==''token'''
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted,
                 or algorithm.name: raftpp'
-            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
-                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))||has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt==1.0&&!((((has(self.algorithm.name)&&self.algorithm.name
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline==''group'')))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight==0.0))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))||has(self.algorithm.baseline)&&self.algorithm.baseline==''token'''
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so only the teacher would count; set samplesPerPrompt: 2 or more, or algorithm.rewardWeight:
                 0'
-            - rule: '!(0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'']))||has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+            - rule: '!(0.0<double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))&&(has(self.allocation.policy)&&self.allocation.policy==''gvm_paper''))'
               message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but allocation.policy gvm_paper needs the learner''s gradient norms between its stages; set maxStaleness: 0,
                 or policy: gvm_auto'
-            - rule: '!(self.allocation.pilotReuse in [''fixed'']&&self.algorithm.weights in [''token_mean''])'
+            - rule: '!((has(self.allocation.pilotReuse)&&self.allocation.pilotReuse==''fixed'')&&(has(self.algorithm.weights)&&self.algorithm.weights==''token_mean''))'
               message: 'allocation.pilotReuse fixed does not work with algorithm.weights token_mean; set weights: prompt_mean or pilotReuse: discard'
-            - rule: '!(self.allocation.pilotReuse in [''fixed'']&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper''])&&!(((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||self.allocation.parity
-                in [''reference'']))&&double(self.allocation.minSamples) < 2.0)||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+            - rule: '!((has(self.allocation.pilotReuse)&&self.allocation.pilotReuse==''fixed'')&&(has(self.allocation.policy)&&self.allocation.policy==''gvm_paper'')&&!(((has(self.algorithm.name)&&self.algorithm.name
+                in [''raft'',''raftpp''])||(has(self.allocation.parity)&&self.allocation.parity==''reference'')))&&double((has(self.allocation.minSamples)?self.allocation.minSamples:1))<2.0)'
               message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
-            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'']))||has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
+            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline==''group''))&&(has(self.allocation.policy)&&self.allocation.policy==''gvm_paper''))||has(self.algorithm.baseline)&&self.algorithm.baseline==''token'''
               message: 'algorithm.baseline weighted is biased with allocation.policy gvm_paper, where the pilot''s own results decide its estimates and sizes; set policy: gvm_auto or uniform, or baseline:
                 group'
-            - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
+            - rule: '!((has(self.allocation.gradNorm.parameters)&&self.allocation.gradNorm.parameters==''adapter'')&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
-            - rule: '!(has(self.learner.microBatchTokens)&&double((has(self.learner.microBatchTokens)?self.learner.microBatchTokens:16384)) < double((has(self.dataset.maxPromptTokens)?self.dataset.maxPromptTokens:1024))
-                + double(self.rollout.maxResponseTokens))'
+            - rule: '!(has(self.learner.microBatchTokens)&&double(self.learner.microBatchTokens)<double((has(self.dataset.maxPromptTokens)?self.dataset.maxPromptTokens:1024))+double((has(self.rollout.maxResponseTokens)?self.rollout.maxResponseTokens:3072)))'
               message: learner.microBatchTokens is less than the longest sequence (dataset.maxPromptTokens + rollout.maxResponseTokens = N); raise it to N
-            - rule: '!(self.weightSync.backend in [''nccl'']&&double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
-                + size(self.rollout.resources.claims)) < 1.0)'
+            - rule: '!((has(self.weightSync.backend)&&self.weightSync.backend==''nccl'')&&double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in
+                [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()+size(self.rollout.resources.claims))<1.0)'
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set rollout.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
-            - rule: '!(self.weightSync.backend in [''nccl'']&&double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
-                + size(self.learner.resources.claims)) < 1.0)'
+            - rule: '!((has(self.weightSync.backend)&&self.weightSync.backend==''nccl'')&&double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in
+                [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims))<1.0)'
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
-            - rule: '!(0.0 < double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
-                + size(self.learner.resources.claims))&&(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
-                + size(self.learner.resources.claims)))!=(double(self.learner.processesPerNode)))'
+            - rule: '!(0.0<double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims))&&(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
+                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims)))!=(double((has(self.learner.processesPerNode)?self.learner.processesPerNode:1))))'
               message: 'learner.processesPerNode does not match the GPUs in learner.resources; run one process per GPU: set processesPerNode: their number'
-            - rule: '!(has(self.learner.offloadActivations)&&self.learner.offloadActivations&&has(self.learner.gradientCheckpointing)&&!((has(self.learner.gradientCheckpointing)?self.learner.gradientCheckpointing:false)))'
+            - rule: '!(has(self.learner.offloadActivations)&&self.learner.offloadActivations&&has(self.learner.gradientCheckpointing)&&!(self.learner.gradientCheckpointing))'
               message: 'learner.offloadActivations true needs learner.gradientCheckpointing, whose saved inputs it moves; set gradientCheckpointing: true'
-            - rule: '!(self.learner.offload in [''all'']&&!(self.learner.zeroStage in [3]))'
+            - rule: '!((has(self.learner.offload)&&self.learner.offload==''all'')&&!((has(self.learner.zeroStage)&&self.learner.zeroStage==3)))'
               message: 'learner.offload all needs learner.zeroStage 3, not a lower one; set zeroStage: 3 or offload: optimizer'
-            - rule: '!(self.rollout.colocate&&(1.0 < double(self.learner.replicas)||((double(self.rollout.replicas)) * (double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
-                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
-                + size(self.rollout.resources.claims))))!=(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
-                + size(self.learner.resources.claims)))))'
+            - rule: '!((has(self.rollout.colocate)?self.rollout.colocate:false)&&(1.0<double((has(self.learner.replicas)?self.learner.replicas:1))||((double(self.rollout.replicas))*(double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
+                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()+size(self.rollout.resources.claims))))!=(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
+                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims)))))'
               message: "rollout.colocate needs the same number of GPUs for all servers together (replicas \xD7 limit) and for the learner (its limit), on one node, not several; set replicas and resources.limits\
                 \ to match, or colocate: false"
-            - rule: '!(self.rollout.colocate&&!(self.learner.zeroStage in [1,2]))'
+            - rule: '!((has(self.rollout.colocate)?self.rollout.colocate:false)&&!((!has(self.learner.zeroStage)||self.learner.zeroStage in [1,2])))'
               message: 'rollout.colocate works only with learner.zeroStage 1 or 2, not 0 or 3, because DeepSpeed must move the learner''s memory; set zeroStage: 2, or colocate: false'
-            - rule: '!(self.rollout.colocate&&(self.weightSync.backend in [''nccl'']||0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))))'
+            - rule: '!((has(self.rollout.colocate)?self.rollout.colocate:false)&&((has(self.weightSync.backend)&&self.weightSync.backend==''nccl'')||0.0<double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))))'
               message: 'rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or
                 colocate: false'
-            - rule: '!(has(self.model.lora)&&self.model.lora.serving in [''adapter'']&&self.weightSync.backend in [''nccl''])'
+            - rule: '!(has(self.model.lora)&&(has(self.model.lora.serving)&&self.model.lora.serving==''adapter'')&&(has(self.weightSync.backend)&&self.weightSync.backend==''nccl''))'
               message: 'model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights; set backend: http, or serving: merged'
-            - rule: '!(has(self.model.lora)&&self.model.lora.serving in [''adapter'']&&self.model.dtype in [''float32'']&&0.0 < double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
-                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
-                + size(self.rollout.resources.claims)))'
+            - rule: '!(has(self.model.lora)&&(has(self.model.lora.serving)&&self.model.lora.serving==''adapter'')&&(has(self.model.dtype)&&self.model.dtype==''float32'')&&0.0<double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
+                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()+size(self.rollout.resources.claims)))'
               message: 'model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels for it; set dtype: bfloat16, or serving: merged'
             - rule: '!(has(self.storage.mirror)&&self.learner.env.exists(e,e.name in [''AWS_SECRET_ACCESS_KEY'',''AWS_SESSION_TOKEN'',''AWS_TOKEN'',''AWS_CONTAINER_AUTHORIZATION_TOKEN'',''GOOGLE_SERVICE_ACCOUNT_KEY'',''GOOGLE_BEARER_TOKEN'',''AZURE_STORAGE_ACCOUNT_KEY'',''AZURE_STORAGE_ACCESS_KEY'',''AZURE_STORAGE_MASTER_KEY'',''AZURE_STORAGE_SAS_KEY'',''AZURE_STORAGE_SAS_TOKEN'',''AZURE_STORAGE_TOKEN'',''AZURE_CLIENT_SECRET'',''AZURE_STORAGE_CLIENT_SECRET'',''AZURE_STORAGE_CONNECTION_STRING'']&&has(e.value)&&e.value!=''''))'
               message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret, and export it for `gvm run`
@@ -3154,117 +2933,118 @@ spec:
           message: spec.algorithm.partialCredit is retired; remove it; rewards always count in full
         - rule: has(self.status)||!has(self.spec.model.chatTemplateArgs)||size(dyn(self.spec.model.chatTemplateArgs))==0
           message: spec.model.chatTemplateArgs is retired; write chatTemplateKwargs
-        - rule: has(self.status)||!has(self.spec.algorithm.baseline)||!(self.spec.algorithm.baseline in ['token'])
+        - rule: has(self.status)||!has(self.spec.algorithm.baseline)||!(self.spec.algorithm.baseline=='token')
           message: 'spec.algorithm.baseline token is retired; set baseline: weighted'
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.environment)==has(oldSelf.spec.environment))'
+        - rule: '!has(oldSelf.status.startTime)||has(self.spec.environment)==has(oldSelf.spec.environment)'
           message: spec.environment cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.teacher)==has(oldSelf.spec.algorithm.teacher))'
+        - rule: '!has(oldSelf.status.startTime)||has(self.spec.algorithm.teacher)==has(oldSelf.spec.algorithm.teacher)'
           message: spec.algorithm.teacher cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.model==oldSelf.spec.model)'
+        - rule: '!has(oldSelf.status.startTime)||!(false in [self.spec.model.path==oldSelf.spec.model.path,(has(self.spec.model.revision)?self.spec.model.revision:''\x00'')==(has(oldSelf.spec.model.revision)?oldSelf.spec.model.revision:''\x00''),(has(self.spec.model.dtype)?self.spec.model.dtype:''auto'')==(has(oldSelf.spec.model.dtype)?oldSelf.spec.model.dtype:''auto''),(has(self.spec.model.trustRemoteCode)?self.spec.model.trustRemoteCode:false)==(has(oldSelf.spec.model.trustRemoteCode)?oldSelf.spec.model.trustRemoteCode:false),(has(self.spec.model.chatTemplate)?self.spec.model.chatTemplate:''\x00'')==(has(oldSelf.spec.model.chatTemplate)?oldSelf.spec.model.chatTemplate:''\x00''),(has(self.spec.model.chatTemplateKwargs)?dyn(self.spec.model.chatTemplateKwargs):{})==(has(oldSelf.spec.model.chatTemplateKwargs)?dyn(oldSelf.spec.model.chatTemplateKwargs):{}),(has(self.spec.model.responseTemplate)?has(oldSelf.spec.model.responseTemplate)&&self.spec.model.responseTemplate==oldSelf.spec.model.responseTemplate:!has(oldSelf.spec.model.responseTemplate)),(has(self.spec.model.processorKwargs)?has(oldSelf.spec.model.processorKwargs)&&self.spec.model.processorKwargs==oldSelf.spec.model.processorKwargs:!has(oldSelf.spec.model.processorKwargs)),(has(self.spec.model.lora)?has(oldSelf.spec.model.lora)&&!(false
+            in [(has(self.spec.model.lora.rank)?self.spec.model.lora.rank:16)==(has(oldSelf.spec.model.lora.rank)?oldSelf.spec.model.lora.rank:16),(has(self.spec.model.lora.alpha)?self.spec.model.lora.alpha:32)==(has(oldSelf.spec.model.lora.alpha)?oldSelf.spec.model.lora.alpha:32),(has(self.spec.model.lora.targetModules)?self.spec.model.lora.targetModules:[])==(has(oldSelf.spec.model.lora.targetModules)?oldSelf.spec.model.lora.targetModules:[]),(has(self.spec.model.lora.serving)?self.spec.model.lora.serving:''merged'')==(has(oldSelf.spec.model.lora.serving)?oldSelf.spec.model.lora.serving:''merged''),(has(self.spec.model.lora.export)?self.spec.model.lora.export:''merged'')==(has(oldSelf.spec.model.lora.export)?oldSelf.spec.model.lora.export:''merged'')]):!has(oldSelf.spec.model.lora))])'
           message: spec.model cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.dataset==oldSelf.spec.dataset)'
+        - rule: '!has(oldSelf.status.startTime)||!(false in [(has(self.spec.dataset.path)?self.spec.dataset.path:'''')==(has(oldSelf.spec.dataset.path)?oldSelf.spec.dataset.path:''''),(has(self.spec.dataset.config)?self.spec.dataset.config:''\x00'')==(has(oldSelf.spec.dataset.config)?oldSelf.spec.dataset.config:''\x00''),(has(self.spec.dataset.split)?self.spec.dataset.split:''train'')==(has(oldSelf.spec.dataset.split)?oldSelf.spec.dataset.split:''train''),(has(self.spec.dataset.promptField)?self.spec.dataset.promptField:''prompt'')==(has(oldSelf.spec.dataset.promptField)?oldSelf.spec.dataset.promptField:''prompt''),(has(self.spec.dataset.answerField)?self.spec.dataset.answerField:''answer'')==(has(oldSelf.spec.dataset.answerField)?oldSelf.spec.dataset.answerField:''answer''),(has(self.spec.dataset.idField)?self.spec.dataset.idField:''\x00'')==(has(oldSelf.spec.dataset.idField)?oldSelf.spec.dataset.idField:''\x00''),(has(self.spec.dataset.imageField)?self.spec.dataset.imageField:''\x00'')==(has(oldSelf.spec.dataset.imageField)?oldSelf.spec.dataset.imageField:''\x00''),(has(self.spec.dataset.limit)?self.spec.dataset.limit:-1)==(has(oldSelf.spec.dataset.limit)?oldSelf.spec.dataset.limit:-1),(has(self.spec.dataset.sources)?self.spec.dataset.sources:[])==(has(oldSelf.spec.dataset.sources)?oldSelf.spec.dataset.sources:[]),(has(self.spec.dataset.systemPrompt)?self.spec.dataset.systemPrompt:''\x00'')==(has(oldSelf.spec.dataset.systemPrompt)?oldSelf.spec.dataset.systemPrompt:''\x00''),(has(self.spec.dataset.promptTemplate)?self.spec.dataset.promptTemplate:''{prompt}'')==(has(oldSelf.spec.dataset.promptTemplate)?oldSelf.spec.dataset.promptTemplate:''{prompt}''),(has(self.spec.dataset.useChatTemplate)?self.spec.dataset.useChatTemplate:true)==(has(oldSelf.spec.dataset.useChatTemplate)?oldSelf.spec.dataset.useChatTemplate:true),(has(self.spec.dataset.showTools)?has(oldSelf.spec.dataset.showTools)&&self.spec.dataset.showTools==oldSelf.spec.dataset.showTools:!has(oldSelf.spec.dataset.showTools)),(!has(self.spec.dataset.maxPromptTokens)||has(oldSelf.spec.dataset.maxPromptTokens)&&self.spec.dataset.maxPromptTokens==oldSelf.spec.dataset.maxPromptTokens),(has(self.spec.dataset.shuffle)?self.spec.dataset.shuffle:true)==(has(oldSelf.spec.dataset.shuffle)?oldSelf.spec.dataset.shuffle:true),(has(self.spec.dataset.maxImagePixels)?self.spec.dataset.maxImagePixels:-1)==(has(oldSelf.spec.dataset.maxImagePixels)?oldSelf.spec.dataset.maxImagePixels:-1),(has(self.spec.dataset.imageHosts)?has(oldSelf.spec.dataset.imageHosts)&&self.spec.dataset.imageHosts==oldSelf.spec.dataset.imageHosts:!has(oldSelf.spec.dataset.imageHosts))])'
           message: spec.dataset cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.type==oldSelf.spec.reward.type)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.type)?self.spec.reward.type:''math'')==(has(oldSelf.spec.reward.type)?oldSelf.spec.reward.type:''math'')'
           message: spec.reward.type cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.pattern)==has(oldSelf.spec.reward.pattern)&&(!has(self.spec.reward.pattern)||self.spec.reward.pattern==oldSelf.spec.reward.pattern))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.pattern)?self.spec.reward.pattern:''\x00'')==(has(oldSelf.spec.reward.pattern)?oldSelf.spec.reward.pattern:''\x00'')'
           message: spec.reward.pattern cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.__function__)==has(oldSelf.spec.reward.__function__)&&(!has(self.spec.reward.__function__)||self.spec.reward.__function__==oldSelf.spec.reward.__function__))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.__function__)?self.spec.reward.__function__:''\x00'')==(has(oldSelf.spec.reward.__function__)?oldSelf.spec.reward.__function__:''\x00'')'
           message: spec.reward.function cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.signature)==has(oldSelf.spec.reward.signature)&&(!has(self.spec.reward.signature)||self.spec.reward.signature==oldSelf.spec.reward.signature))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.signature)?self.spec.reward.signature:'''')==(has(oldSelf.spec.reward.signature)?oldSelf.spec.reward.signature:'''')'
           message: spec.reward.signature cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.scope)==has(oldSelf.spec.reward.scope)&&(!has(self.spec.reward.scope)||self.spec.reward.scope==oldSelf.spec.reward.scope))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.scope)?self.spec.reward.scope:'''')==(has(oldSelf.spec.reward.scope)?oldSelf.spec.reward.scope:'''')'
           message: spec.reward.scope cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.arguments)==has(oldSelf.spec.reward.arguments)&&(!has(self.spec.reward.arguments)||self.spec.reward.arguments==oldSelf.spec.reward.arguments))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.arguments)?has(oldSelf.spec.reward.arguments)&&self.spec.reward.arguments==oldSelf.spec.reward.arguments:!has(oldSelf.spec.reward.arguments))'
           message: spec.reward.arguments cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.url)==has(oldSelf.spec.reward.url)&&(!has(self.spec.reward.url)||self.spec.reward.url==oldSelf.spec.reward.url))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.url)?self.spec.reward.url:''\x00'')==(has(oldSelf.spec.reward.url)?oldSelf.spec.reward.url:''\x00'')'
           message: 'spec.reward.url cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.headers)==has(oldSelf.spec.reward.headers)&&(!has(self.spec.reward.headers)||self.spec.reward.headers==oldSelf.spec.reward.headers))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.headers)?has(oldSelf.spec.reward.headers)&&self.spec.reward.headers==oldSelf.spec.reward.headers:!has(oldSelf.spec.reward.headers))'
           message: 'spec.reward.headers cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.retries==oldSelf.spec.reward.retries)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.retries)?self.spec.reward.retries:3)==(has(oldSelf.spec.reward.retries)?oldSelf.spec.reward.retries:3)'
           message: 'spec.reward.retries cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.includeThinking)==has(oldSelf.spec.reward.includeThinking)&&(!has(self.spec.reward.includeThinking)||self.spec.reward.includeThinking==oldSelf.spec.reward.includeThinking))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.includeThinking)?has(oldSelf.spec.reward.includeThinking)&&self.spec.reward.includeThinking==oldSelf.spec.reward.includeThinking:!has(oldSelf.spec.reward.includeThinking))'
           message: spec.reward.includeThinking cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireOrder)==has(oldSelf.spec.reward.requireOrder)&&(!has(self.spec.reward.requireOrder)||self.spec.reward.requireOrder==oldSelf.spec.reward.requireOrder))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireOrder)?has(oldSelf.spec.reward.requireOrder)&&self.spec.reward.requireOrder==oldSelf.spec.reward.requireOrder:!has(oldSelf.spec.reward.requireOrder))'
           message: spec.reward.requireOrder cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.ignore)==has(oldSelf.spec.reward.ignore)&&(!has(self.spec.reward.ignore)||self.spec.reward.ignore==oldSelf.spec.reward.ignore))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.ignore)?has(oldSelf.spec.reward.ignore)&&self.spec.reward.ignore==oldSelf.spec.reward.ignore:!has(oldSelf.spec.reward.ignore))'
           message: spec.reward.ignore cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.type)==has(b.type)&&(!has(a.type)||a.type==b.type))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.type)?a.type:'''')==(has(b.type)?b.type:'''')))'
           message: spec.reward.parts[].type cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.pattern)==has(b.pattern)&&(!has(a.pattern)||a.pattern==b.pattern))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.pattern)?a.pattern:''\x00'')==(has(b.pattern)?b.pattern:''\x00'')))'
           message: spec.reward.parts[].pattern cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.__function__)==has(b.__function__)&&(!has(a.__function__)||a.__function__==b.__function__))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.__function__)?a.__function__:''\x00'')==(has(b.__function__)?b.__function__:''\x00'')))'
           message: spec.reward.parts[].function cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.signature)==has(b.signature)&&(!has(a.signature)||a.signature==b.signature))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.signature)?a.signature:'''')==(has(b.signature)?b.signature:'''')))'
           message: spec.reward.parts[].signature cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.scope)==has(b.scope)&&(!has(a.scope)||a.scope==b.scope))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.scope)?a.scope:'''')==(has(b.scope)?b.scope:'''')))'
           message: spec.reward.parts[].scope cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.arguments)==has(b.arguments)&&(!has(a.arguments)||a.arguments==b.arguments))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.arguments)?has(b.arguments)&&a.arguments==b.arguments:!has(b.arguments))))'
           message: spec.reward.parts[].arguments cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.url)==has(b.url)&&(!has(a.url)||a.url==b.url))))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.url)?a.url:''\x00'')==(has(b.url)?b.url:''\x00'')))'
           message: 'spec.reward.parts[].url cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.headers)==has(b.headers)&&(!has(a.headers)||a.headers==b.headers))))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.headers)?has(b.headers)&&a.headers==b.headers:!has(b.headers))))'
           message: 'spec.reward.parts[].headers cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.retries)==has(b.retries)&&(!has(a.retries)||a.retries==b.retries))))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.retries)?a.retries:-1)==(has(b.retries)?b.retries:-1)))'
           message: 'spec.reward.parts[].retries cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.includeThinking)==has(b.includeThinking)&&(!has(a.includeThinking)||a.includeThinking==b.includeThinking))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.includeThinking)?has(b.includeThinking)&&a.includeThinking==b.includeThinking:!has(b.includeThinking))))'
           message: spec.reward.parts[].includeThinking cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.requireOrder)==has(b.requireOrder)&&(!has(a.requireOrder)||a.requireOrder==b.requireOrder))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.requireOrder)?has(b.requireOrder)&&a.requireOrder==b.requireOrder:!has(b.requireOrder))))'
           message: spec.reward.parts[].requireOrder cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.ignore)==has(b.ignore)&&(!has(a.ignore)||a.ignore==b.ignore))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.ignore)?has(b.ignore)&&a.ignore==b.ignore:!has(b.ignore))))'
           message: spec.reward.parts[].ignore cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.map(e,e.name)==oldSelf.spec.reward.parts.map(e,e.name))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.parts)?self.spec.reward.parts.map(e,e.name):[])==(has(oldSelf.spec.reward.parts)?oldSelf.spec.reward.parts.map(e,e.name):[])'
           message: spec.reward.parts[].name cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.weight)==has(b.weight)&&(!has(a.weight)||a.weight==b.weight))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.weight)?has(b.weight)&&a.weight==b.weight:!has(b.weight))))'
           message: spec.reward.parts[].weight cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.acceptThreshold)==has(b.acceptThreshold)&&(!has(a.acceptThreshold)||a.acceptThreshold==b.acceptThreshold))))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.acceptThreshold)?has(b.acceptThreshold)&&a.acceptThreshold==b.acceptThreshold:!has(b.acceptThreshold))))'
           message: spec.reward.parts[].acceptThreshold cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.timeoutSeconds)==has(b.timeoutSeconds)&&(!has(a.timeoutSeconds)||a.timeoutSeconds==b.timeoutSeconds))))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.timeoutSeconds)?a.timeoutSeconds:-1.0)==(has(b.timeoutSeconds)?b.timeoutSeconds:-1.0)))'
           message: 'spec.reward.parts[].timeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.concurrency)==has(b.concurrency)&&(!has(a.concurrency)||a.concurrency==b.concurrency))))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.concurrency)?a.concurrency:-1)==(has(b.concurrency)?b.concurrency:-1)))'
           message: 'spec.reward.parts[].concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.acceptBy)==has(oldSelf.spec.reward.acceptBy)&&(!has(self.spec.reward.acceptBy)||self.spec.reward.acceptBy==oldSelf.spec.reward.acceptBy))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.acceptBy)?self.spec.reward.acceptBy:'''')==(has(oldSelf.spec.reward.acceptBy)?oldSelf.spec.reward.acceptBy:'''')'
           message: spec.reward.acceptBy cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.skipSpecialTokens==oldSelf.spec.reward.skipSpecialTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.skipSpecialTokens)?self.spec.reward.skipSpecialTokens:true)==(has(oldSelf.spec.reward.skipSpecialTokens)?oldSelf.spec.reward.skipSpecialTokens:true)'
           message: spec.reward.skipSpecialTokens cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.requireFinished==oldSelf.spec.reward.requireFinished)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireFinished)?self.spec.reward.requireFinished:false)==(has(oldSelf.spec.reward.requireFinished)?oldSelf.spec.reward.requireFinished:false)'
           message: spec.reward.requireFinished cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)==has(oldSelf.spec.reward.failureReward)&&(!has(self.spec.reward.failureReward)||self.spec.reward.failureReward==oldSelf.spec.reward.failureReward))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)?has(oldSelf.spec.reward.failureReward)&&self.spec.reward.failureReward==oldSelf.spec.reward.failureReward:!has(oldSelf.spec.reward.failureReward))'
           message: spec.reward.failureReward cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.reward.acceptThreshold)||has(oldSelf.spec.reward.acceptThreshold)&&self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
           message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.timeoutSeconds==oldSelf.spec.reward.timeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.timeoutSeconds)?self.spec.reward.timeoutSeconds:5.0)==(has(oldSelf.spec.reward.timeoutSeconds)?oldSelf.spec.reward.timeoutSeconds:5.0)'
           message: 'spec.reward.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.workers==oldSelf.spec.reward.workers)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.workers)?self.spec.reward.workers:2)==(has(oldSelf.spec.reward.workers)?oldSelf.spec.reward.workers:2)'
           message: 'spec.reward.workers cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.concurrency)==has(oldSelf.spec.reward.concurrency)&&(!has(self.spec.reward.concurrency)||self.spec.reward.concurrency==oldSelf.spec.reward.concurrency))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.concurrency)?self.spec.reward.concurrency:-1)==(has(oldSelf.spec.reward.concurrency)?oldSelf.spec.reward.concurrency:-1)'
           message: 'spec.reward.concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.workerMemoryGib==oldSelf.spec.reward.workerMemoryGib)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.workerMemoryGib)?self.spec.reward.workerMemoryGib:4.0)==(has(oldSelf.spec.reward.workerMemoryGib)?oldSelf.spec.reward.workerMemoryGib:4.0)'
           message: 'spec.reward.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.code)==has(oldSelf.spec.code)&&(!has(self.spec.code)||self.spec.code==oldSelf.spec.code))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.code)?has(oldSelf.spec.code)&&!(false in [(has(self.spec.code.path)?self.spec.code.path:''.'')==(has(oldSelf.spec.code.path)?oldSelf.spec.code.path:''.''),(has(self.spec.code.configMap)?self.spec.code.configMap:''\x00'')==(has(oldSelf.spec.code.configMap)?oldSelf.spec.code.configMap:''\x00''),self.spec.code.volume==oldSelf.spec.code.volume]):!has(oldSelf.spec.code))'
           message: 'spec.code cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.tools==oldSelf.spec.environment.tools)'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.tools)?self.spec.environment.tools:[])==(has(oldSelf.spec.environment.tools)?oldSelf.spec.environment.tools:[])'
           message: spec.environment.tools cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.class)==has(oldSelf.spec.environment.class)&&(!has(self.spec.environment.class)||self.spec.environment.class==oldSelf.spec.environment.class))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.class)?self.spec.environment.class:''\x00'')==(has(oldSelf.spec.environment.class)?oldSelf.spec.environment.class:''\x00'')'
           message: spec.environment.class cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.agent)==has(oldSelf.spec.environment.agent)&&(!has(self.spec.environment.agent)||self.spec.environment.agent==oldSelf.spec.environment.agent))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.agent)?self.spec.environment.agent:''\x00'')==(has(oldSelf.spec.environment.agent)?oldSelf.spec.environment.agent:''\x00'')'
           message: spec.environment.agent cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.maxTurns==oldSelf.spec.environment.maxTurns)'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.maxTurns)?self.spec.environment.maxTurns:16)==(has(oldSelf.spec.environment.maxTurns)?oldSelf.spec.environment.maxTurns:16)'
           message: spec.environment.maxTurns cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.stepTimeoutSeconds==oldSelf.spec.environment.stepTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.stepTimeoutSeconds)?self.spec.environment.stepTimeoutSeconds:30.0)==(has(oldSelf.spec.environment.stepTimeoutSeconds)?oldSelf.spec.environment.stepTimeoutSeconds:30.0)'
           message: 'spec.environment.stepTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.maxToolResultTokens==oldSelf.spec.environment.maxToolResultTokens)'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.maxToolResultTokens)?self.spec.environment.maxToolResultTokens:512)==(has(oldSelf.spec.environment.maxToolResultTokens)?oldSelf.spec.environment.maxToolResultTokens:512)'
           message: spec.environment.maxToolResultTokens cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.concurrency)==has(oldSelf.spec.environment.concurrency)&&(!has(self.spec.environment.concurrency)||self.spec.environment.concurrency==oldSelf.spec.environment.concurrency))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.concurrency)?self.spec.environment.concurrency:-1)==(has(oldSelf.spec.environment.concurrency)?oldSelf.spec.environment.concurrency:-1)'
           message: 'spec.environment.concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.workerMemoryGib==oldSelf.spec.environment.workerMemoryGib)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.workerMemoryGib)?self.spec.environment.workerMemoryGib:4.0)==(has(oldSelf.spec.environment.workerMemoryGib)?oldSelf.spec.environment.workerMemoryGib:4.0)'
           message: 'spec.environment.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.sft)==has(oldSelf.spec.sft)&&(!has(self.spec.sft)||self.spec.sft==oldSelf.spec.sft))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.sft)?has(oldSelf.spec.sft)&&!(false in [(has(self.spec.sft.dataset)?has(oldSelf.spec.sft.dataset)&&!(false in [self.spec.sft.dataset.path==oldSelf.spec.sft.dataset.path,(has(self.spec.sft.dataset.config)?self.spec.sft.dataset.config:''\x00'')==(has(oldSelf.spec.sft.dataset.config)?oldSelf.spec.sft.dataset.config:''\x00''),(has(self.spec.sft.dataset.split)?self.spec.sft.dataset.split:''train'')==(has(oldSelf.spec.sft.dataset.split)?oldSelf.spec.sft.dataset.split:''train''),(has(self.spec.sft.dataset.promptField)?self.spec.sft.dataset.promptField:''prompt'')==(has(oldSelf.spec.sft.dataset.promptField)?oldSelf.spec.sft.dataset.promptField:''prompt''),(has(self.spec.sft.dataset.answerField)?self.spec.sft.dataset.answerField:''answer'')==(has(oldSelf.spec.sft.dataset.answerField)?oldSelf.spec.sft.dataset.answerField:''answer''),(has(self.spec.sft.dataset.idField)?self.spec.sft.dataset.idField:''\x00'')==(has(oldSelf.spec.sft.dataset.idField)?oldSelf.spec.sft.dataset.idField:''\x00''),(has(self.spec.sft.dataset.imageField)?self.spec.sft.dataset.imageField:''\x00'')==(has(oldSelf.spec.sft.dataset.imageField)?oldSelf.spec.sft.dataset.imageField:''\x00''),(has(self.spec.sft.dataset.limit)?self.spec.sft.dataset.limit:-1)==(has(oldSelf.spec.sft.dataset.limit)?oldSelf.spec.sft.dataset.limit:-1)]):!has(oldSelf.spec.sft.dataset)),(has(self.spec.sft.responseField)?self.spec.sft.responseField:''response'')==(has(oldSelf.spec.sft.responseField)?oldSelf.spec.sft.responseField:''response''),(has(self.spec.sft.contextFields)?has(oldSelf.spec.sft.contextFields)&&self.spec.sft.contextFields==oldSelf.spec.sft.contextFields:!has(oldSelf.spec.sft.contextFields)),(has(self.spec.sft.reasoningField)?self.spec.sft.reasoningField:''\x00'')==(has(oldSelf.spec.sft.reasoningField)?oldSelf.spec.sft.reasoningField:''\x00''),self.spec.sft.steps==oldSelf.spec.sft.steps,(has(self.spec.sft.batchSize)?self.spec.sft.batchSize:16)==(has(oldSelf.spec.sft.batchSize)?oldSelf.spec.sft.batchSize:16),(!has(self.spec.sft.learningRate)||has(oldSelf.spec.sft.learningRate)&&self.spec.sft.learningRate==oldSelf.spec.sft.learningRate)]):!has(oldSelf.spec.sft))'
           message: spec.sft cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.name)||has(oldSelf.spec.algorithm.name)&&self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
           message: spec.algorithm.name cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.baseline)||has(oldSelf.spec.algorithm.baseline)&&self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
           message: spec.algorithm.baseline cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxIterations==oldSelf.spec.algorithm.maxIterations)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maxIterations)?self.spec.algorithm.maxIterations:100)==(has(oldSelf.spec.algorithm.maxIterations)?oldSelf.spec.algorithm.maxIterations:100)'
           message: spec.algorithm.maxIterations cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.samplesPerIteration)||has(oldSelf.spec.algorithm.samplesPerIteration)&&self.spec.algorithm.samplesPerIteration==oldSelf.spec.algorithm.samplesPerIteration)'
           message: spec.algorithm.samplesPerIteration cannot be changed after the job has started; change it back or use another name
@@ -3272,145 +3052,148 @@ spec:
           message: spec.algorithm.promptsPerIteration cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.updatesPerIteration)||has(oldSelf.spec.algorithm.updatesPerIteration)&&self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
           message: spec.algorithm.updatesPerIteration cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.weights==oldSelf.spec.algorithm.weights)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.weights)?self.spec.algorithm.weights:''prompt_mean'')==(has(oldSelf.spec.algorithm.weights)?oldSelf.spec.algorithm.weights:''prompt_mean'')'
           message: spec.algorithm.weights cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maskTruncated==oldSelf.spec.algorithm.maskTruncated)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskTruncated)?self.spec.algorithm.maskTruncated:false)==(has(oldSelf.spec.algorithm.maskTruncated)?oldSelf.spec.algorithm.maskTruncated:false)'
           message: spec.algorithm.maskTruncated cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.loss)||has(oldSelf.spec.algorithm.loss)&&self.spec.algorithm.loss==oldSelf.spec.algorithm.loss)'
           message: spec.algorithm.loss cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.advantage)==has(oldSelf.spec.algorithm.advantage)&&(!has(self.spec.algorithm.advantage)||self.spec.algorithm.advantage==oldSelf.spec.algorithm.advantage))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.advantage)?self.spec.algorithm.advantage:''\x00'')==(has(oldSelf.spec.algorithm.advantage)?oldSelf.spec.algorithm.advantage:''\x00'')'
           message: spec.algorithm.advantage cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.path)==has(oldSelf.spec.algorithm.teacher.path)&&(!has(self.spec.algorithm.teacher.path)||self.spec.algorithm.teacher.path==oldSelf.spec.algorithm.teacher.path))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.path)?self.spec.algorithm.teacher.path:'''')==(has(oldSelf.spec.algorithm.teacher.path)?oldSelf.spec.algorithm.teacher.path:'''')'
           message: spec.algorithm.teacher.path cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.revision)==has(oldSelf.spec.algorithm.teacher.revision)&&(!has(self.spec.algorithm.teacher.revision)||self.spec.algorithm.teacher.revision==oldSelf.spec.algorithm.teacher.revision))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.revision)?self.spec.algorithm.teacher.revision:''\x00'')==(has(oldSelf.spec.algorithm.teacher.revision)?oldSelf.spec.algorithm.teacher.revision:''\x00'')'
           message: spec.algorithm.teacher.revision cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.url)==has(oldSelf.spec.algorithm.teacher.url)&&(!has(self.spec.algorithm.teacher.url)||self.spec.algorithm.teacher.url==oldSelf.spec.algorithm.teacher.url))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.url)?self.spec.algorithm.teacher.url:''\x00'')==(has(oldSelf.spec.algorithm.teacher.url)?oldSelf.spec.algorithm.teacher.url:''\x00'')'
           message: 'spec.algorithm.teacher.url cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.model)==has(oldSelf.spec.algorithm.teacher.model)&&(!has(self.spec.algorithm.teacher.model)||self.spec.algorithm.teacher.model==oldSelf.spec.algorithm.teacher.model))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.model)?self.spec.algorithm.teacher.model:''\x00'')==(has(oldSelf.spec.algorithm.teacher.model)?oldSelf.spec.algorithm.teacher.model:''\x00'')'
           message: spec.algorithm.teacher.model cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||self.spec.algorithm.teacher.weight==oldSelf.spec.algorithm.teacher.weight)'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.weight)?self.spec.algorithm.teacher.weight:1.0)==(has(oldSelf.spec.algorithm.teacher.weight)?oldSelf.spec.algorithm.teacher.weight:1.0)'
           message: spec.algorithm.teacher.weight cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||self.spec.algorithm.teacher.clip==oldSelf.spec.algorithm.teacher.clip)'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.clip)?self.spec.algorithm.teacher.clip:10.0)==(has(oldSelf.spec.algorithm.teacher.clip)?oldSelf.spec.algorithm.teacher.clip:10.0)'
           message: spec.algorithm.teacher.clip cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.sizeRatio)==has(oldSelf.spec.algorithm.teacher.sizeRatio)&&(!has(self.spec.algorithm.teacher.sizeRatio)||self.spec.algorithm.teacher.sizeRatio==oldSelf.spec.algorithm.teacher.sizeRatio))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.sizeRatio)?self.spec.algorithm.teacher.sizeRatio:-1.0)==(has(oldSelf.spec.algorithm.teacher.sizeRatio)?oldSelf.spec.algorithm.teacher.sizeRatio:-1.0)'
           message: 'spec.algorithm.teacher.sizeRatio cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.rewardWeight)==has(oldSelf.spec.algorithm.rewardWeight)&&(!has(self.spec.algorithm.rewardWeight)||self.spec.algorithm.rewardWeight==oldSelf.spec.algorithm.rewardWeight))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.rewardWeight)?self.spec.algorithm.rewardWeight:-1.0)==(has(oldSelf.spec.algorithm.rewardWeight)?oldSelf.spec.algorithm.rewardWeight:-1.0)'
           message: spec.algorithm.rewardWeight cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipLow)||has(oldSelf.spec.algorithm.clipLow)&&self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
           message: spec.algorithm.clipLow cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipHigh)||has(oldSelf.spec.algorithm.clipHigh)&&self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
           message: spec.algorithm.clipHigh cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.dualClip==oldSelf.spec.algorithm.dualClip)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.dualClip)?self.spec.algorithm.dualClip:3.0)==(has(oldSelf.spec.algorithm.dualClip)?oldSelf.spec.algorithm.dualClip:3.0)'
           message: spec.algorithm.dualClip cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.cispoCap==oldSelf.spec.algorithm.cispoCap)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.cispoCap)?self.spec.algorithm.cispoCap:5.0)==(has(oldSelf.spec.algorithm.cispoCap)?oldSelf.spec.algorithm.cispoCap:5.0)'
           message: spec.algorithm.cispoCap cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskMismatchAbove)==has(oldSelf.spec.algorithm.maskMismatchAbove)&&(!has(self.spec.algorithm.maskMismatchAbove)||self.spec.algorithm.maskMismatchAbove==oldSelf.spec.algorithm.maskMismatchAbove))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskMismatchAbove)?self.spec.algorithm.maskMismatchAbove:-1.0)==(has(oldSelf.spec.algorithm.maskMismatchAbove)?oldSelf.spec.algorithm.maskMismatchAbove:-1.0)'
           message: spec.algorithm.maskMismatchAbove cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.klCoefficient==oldSelf.spec.algorithm.klCoefficient)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.klCoefficient)?self.spec.algorithm.klCoefficient:0.0)==(has(oldSelf.spec.algorithm.klCoefficient)?oldSelf.spec.algorithm.klCoefficient:0.0)'
           message: spec.algorithm.klCoefficient cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.replay==oldSelf.spec.algorithm.replay)'
+        - rule: '!has(oldSelf.status.startTime)||!(false in [(has(self.spec.algorithm.replay.responsesPerIteration)?self.spec.algorithm.replay.responsesPerIteration:-1)==(has(oldSelf.spec.algorithm.replay.responsesPerIteration)?oldSelf.spec.algorithm.replay.responsesPerIteration:-1),(has(self.spec.algorithm.replay.maxAge)?self.spec.algorithm.replay.maxAge:32)==(has(oldSelf.spec.algorithm.replay.maxAge)?oldSelf.spec.algorithm.replay.maxAge:32)])'
           message: spec.algorithm.replay cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.oldLogprobs==oldSelf.spec.algorithm.oldLogprobs)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.oldLogprobs)?self.spec.algorithm.oldLogprobs:''rollout'')==(has(oldSelf.spec.algorithm.oldLogprobs)?oldSelf.spec.algorithm.oldLogprobs:''rollout'')'
           message: spec.algorithm.oldLogprobs cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.importanceCap==oldSelf.spec.algorithm.importanceCap)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.importanceCap)?self.spec.algorithm.importanceCap:2.0)==(has(oldSelf.spec.algorithm.importanceCap)?oldSelf.spec.algorithm.importanceCap:2.0)'
           message: spec.algorithm.importanceCap cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.maxStaleness)||has(oldSelf.spec.algorithm.maxStaleness)&&self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
           message: spec.algorithm.maxStaleness cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.seed==oldSelf.spec.algorithm.seed)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.seed)?self.spec.algorithm.seed:0)==(has(oldSelf.spec.algorithm.seed)?oldSelf.spec.algorithm.seed:0)'
           message: spec.algorithm.seed cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.allocation==oldSelf.spec.allocation)'
+        - rule: '!has(oldSelf.status.startTime)||!(false in [(!has(self.spec.allocation.policy)||has(oldSelf.spec.allocation.policy)&&self.spec.allocation.policy==oldSelf.spec.allocation.policy),(!has(self.spec.allocation.samplesPerPrompt)||has(oldSelf.spec.allocation.samplesPerPrompt)&&self.spec.allocation.samplesPerPrompt==oldSelf.spec.allocation.samplesPerPrompt),(has(self.spec.allocation.prices)?has(oldSelf.spec.allocation.prices)&&self.spec.allocation.prices==oldSelf.spec.allocation.prices:!has(oldSelf.spec.allocation.prices)),(has(self.spec.allocation.groupSize)?self.spec.allocation.groupSize:8)==(has(oldSelf.spec.allocation.groupSize)?oldSelf.spec.allocation.groupSize:8),(has(self.spec.allocation.exploration)?self.spec.allocation.exploration:0.1)==(has(oldSelf.spec.allocation.exploration)?oldSelf.spec.allocation.exploration:0.1),(has(self.spec.allocation.pilotSamples)?self.spec.allocation.pilotSamples:4)==(has(oldSelf.spec.allocation.pilotSamples)?oldSelf.spec.allocation.pilotSamples:4),(has(self.spec.allocation.revisitPilotSamples)?self.spec.allocation.revisitPilotSamples:0)==(has(oldSelf.spec.allocation.revisitPilotSamples)?oldSelf.spec.allocation.revisitPilotSamples:0),(has(self.spec.allocation.pilotReuse)?self.spec.allocation.pilotReuse:''auto'')==(has(oldSelf.spec.allocation.pilotReuse)?oldSelf.spec.allocation.pilotReuse:''auto''),(has(self.spec.allocation.minSamples)?self.spec.allocation.minSamples:1)==(has(oldSelf.spec.allocation.minSamples)?oldSelf.spec.allocation.minSamples:1),(has(self.spec.allocation.maxSamples)?self.spec.allocation.maxSamples:64)==(has(oldSelf.spec.allocation.maxSamples)?oldSelf.spec.allocation.maxSamples:64),(has(self.spec.allocation.alpha)?self.spec.allocation.alpha:0.001)==(has(oldSelf.spec.allocation.alpha)?oldSelf.spec.allocation.alpha:0.001),(has(self.spec.allocation.beta)?self.spec.allocation.beta:2.0)==(has(oldSelf.spec.allocation.beta)?oldSelf.spec.allocation.beta:2.0),!(false
+            in [(has(self.spec.allocation.prior.source)?self.spec.allocation.prior.source:''predicted'')==(has(oldSelf.spec.allocation.prior.source)?oldSelf.spec.allocation.prior.source:''predicted''),(has(self.spec.allocation.prior.accepted)?self.spec.allocation.prior.accepted:1.0)==(has(oldSelf.spec.allocation.prior.accepted)?oldSelf.spec.allocation.prior.accepted:1.0),(has(self.spec.allocation.prior.rejected)?self.spec.allocation.prior.rejected:1.0)==(has(oldSelf.spec.allocation.prior.rejected)?oldSelf.spec.allocation.prior.rejected:1.0)]),(has(self.spec.allocation.knownRates)?has(oldSelf.spec.allocation.knownRates)&&!(false
+            in [(has(self.spec.allocation.knownRates.column)?self.spec.allocation.knownRates.column:'''')==(has(oldSelf.spec.allocation.knownRates.column)?oldSelf.spec.allocation.knownRates.column:''''),(has(self.spec.allocation.knownRates.path)?self.spec.allocation.knownRates.path:'''')==(has(oldSelf.spec.allocation.knownRates.path)?oldSelf.spec.allocation.knownRates.path:''''),(has(self.spec.allocation.knownRates.samples)?self.spec.allocation.knownRates.samples:8)==(has(oldSelf.spec.allocation.knownRates.samples)?oldSelf.spec.allocation.knownRates.samples:8)]):!has(oldSelf.spec.allocation.knownRates)),(has(self.spec.allocation.discount)?self.spec.allocation.discount:0.98)==(has(oldSelf.spec.allocation.discount)?oldSelf.spec.allocation.discount:0.98),(has(self.spec.allocation.memory)?self.spec.allocation.memory:2.0)==(has(oldSelf.spec.allocation.memory)?oldSelf.spec.allocation.memory:2.0),!(false
+            in [(has(self.spec.allocation.gradNorm.parameters)?self.spec.allocation.gradNorm.parameters:''embeddings'')==(has(oldSelf.spec.allocation.gradNorm.parameters)?oldSelf.spec.allocation.gradNorm.parameters:''embeddings''),(has(self.spec.allocation.gradNorm.source)?self.spec.allocation.gradNorm.source:''lagged'')==(has(oldSelf.spec.allocation.gradNorm.source)?oldSelf.spec.allocation.gradNorm.source:''lagged''),(has(self.spec.allocation.gradNorm.smoothing)?self.spec.allocation.gradNorm.smoothing:0.5)==(has(oldSelf.spec.allocation.gradNorm.smoothing)?oldSelf.spec.allocation.gradNorm.smoothing:0.5)]),(has(self.spec.allocation.measureVariance)?self.spec.allocation.measureVariance:true)==(has(oldSelf.spec.allocation.measureVariance)?oldSelf.spec.allocation.measureVariance:true),(has(self.spec.allocation.parity)?self.spec.allocation.parity:''none'')==(has(oldSelf.spec.allocation.parity)?oldSelf.spec.allocation.parity:''none'')])'
           message: spec.allocation cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.image)==has(oldSelf.spec.rollout.image)&&(!has(self.spec.rollout.image)||self.spec.rollout.image==oldSelf.spec.rollout.image))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.image)?self.spec.rollout.image:''\x00'')==(has(oldSelf.spec.rollout.image)?oldSelf.spec.rollout.image:''\x00'')'
           message: 'spec.rollout.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.imagePullPolicy)==has(oldSelf.spec.rollout.imagePullPolicy)&&(!has(self.spec.rollout.imagePullPolicy)||self.spec.rollout.imagePullPolicy==oldSelf.spec.rollout.imagePullPolicy))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.imagePullPolicy)?self.spec.rollout.imagePullPolicy:'''')==(has(oldSelf.spec.rollout.imagePullPolicy)?oldSelf.spec.rollout.imagePullPolicy:'''')'
           message: 'spec.rollout.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.imagePullSecrets==oldSelf.spec.rollout.imagePullSecrets)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.imagePullSecrets==oldSelf.spec.rollout.imagePullSecrets'
           message: 'spec.rollout.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.resources==oldSelf.spec.rollout.resources)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.resources==oldSelf.spec.rollout.resources'
           message: 'spec.rollout.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.env==oldSelf.spec.rollout.env)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.env==oldSelf.spec.rollout.env'
           message: 'spec.rollout.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.envFrom==oldSelf.spec.rollout.envFrom)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.envFrom==oldSelf.spec.rollout.envFrom'
           message: 'spec.rollout.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.nodeSelector==oldSelf.spec.rollout.nodeSelector)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.nodeSelector==oldSelf.spec.rollout.nodeSelector'
           message: 'spec.rollout.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.tolerations==oldSelf.spec.rollout.tolerations)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.tolerations==oldSelf.spec.rollout.tolerations'
           message: 'spec.rollout.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.affinity==oldSelf.spec.rollout.affinity)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.affinity==oldSelf.spec.rollout.affinity'
           message: 'spec.rollout.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.volumes==oldSelf.spec.rollout.volumes)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.volumes==oldSelf.spec.rollout.volumes'
           message: 'spec.rollout.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.volumeMounts==oldSelf.spec.rollout.volumeMounts)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.volumeMounts==oldSelf.spec.rollout.volumeMounts'
           message: 'spec.rollout.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.securityContext==oldSelf.spec.rollout.securityContext)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.securityContext==oldSelf.spec.rollout.securityContext'
           message: 'spec.rollout.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.priorityClassName)==has(oldSelf.spec.rollout.priorityClassName)&&(!has(self.spec.rollout.priorityClassName)||self.spec.rollout.priorityClassName==oldSelf.spec.rollout.priorityClassName))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.priorityClassName)?self.spec.rollout.priorityClassName:''\x00'')==(has(oldSelf.spec.rollout.priorityClassName)?oldSelf.spec.rollout.priorityClassName:''\x00'')'
           message: 'spec.rollout.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.schedulerName)==has(oldSelf.spec.rollout.schedulerName)&&(!has(self.spec.rollout.schedulerName)||self.spec.rollout.schedulerName==oldSelf.spec.rollout.schedulerName))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.schedulerName)?self.spec.rollout.schedulerName:''\x00'')==(has(oldSelf.spec.rollout.schedulerName)?oldSelf.spec.rollout.schedulerName:''\x00'')'
           message: 'spec.rollout.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.maxUnavailable)==has(oldSelf.spec.rollout.maxUnavailable)&&(!has(self.spec.rollout.maxUnavailable)||self.spec.rollout.maxUnavailable==oldSelf.spec.rollout.maxUnavailable))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.maxUnavailable)?self.spec.rollout.maxUnavailable:-1)==(has(oldSelf.spec.rollout.maxUnavailable)?oldSelf.spec.rollout.maxUnavailable:-1)'
           message: 'spec.rollout.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.podTemplate==oldSelf.spec.rollout.podTemplate)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.podTemplate==oldSelf.spec.rollout.podTemplate'
           message: 'spec.rollout.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.colocate==oldSelf.spec.rollout.colocate)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.colocate)?self.spec.rollout.colocate:false)==(has(oldSelf.spec.rollout.colocate)?oldSelf.spec.rollout.colocate:false)'
           message: spec.rollout.colocate cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.maxResponseTokens==oldSelf.spec.rollout.maxResponseTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.maxResponseTokens)?self.spec.rollout.maxResponseTokens:3072)==(has(oldSelf.spec.rollout.maxResponseTokens)?oldSelf.spec.rollout.maxResponseTokens:3072)'
           message: spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.temperature==oldSelf.spec.rollout.temperature)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.temperature)?self.spec.rollout.temperature:1.0)==(has(oldSelf.spec.rollout.temperature)?oldSelf.spec.rollout.temperature:1.0)'
           message: spec.rollout.temperature cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.topP==oldSelf.spec.rollout.topP)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.topP)?self.spec.rollout.topP:1.0)==(has(oldSelf.spec.rollout.topP)?oldSelf.spec.rollout.topP:1.0)'
           message: spec.rollout.topP cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.stop==oldSelf.spec.rollout.stop)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.stop)?self.spec.rollout.stop:[])==(has(oldSelf.spec.rollout.stop)?oldSelf.spec.rollout.stop:[])'
           message: spec.rollout.stop cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.stopTokenIds==oldSelf.spec.rollout.stopTokenIds)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.stopTokenIds)?self.spec.rollout.stopTokenIds:[])==(has(oldSelf.spec.rollout.stopTokenIds)?oldSelf.spec.rollout.stopTokenIds:[])'
           message: spec.rollout.stopTokenIds cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.concurrency==oldSelf.spec.rollout.concurrency)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.concurrency)?self.spec.rollout.concurrency:256)==(has(oldSelf.spec.rollout.concurrency)?oldSelf.spec.rollout.concurrency:256)'
           message: 'spec.rollout.concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.requestTimeoutSeconds==oldSelf.spec.rollout.requestTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.requestTimeoutSeconds)?self.spec.rollout.requestTimeoutSeconds:600.0)==(has(oldSelf.spec.rollout.requestTimeoutSeconds)?oldSelf.spec.rollout.requestTimeoutSeconds:600.0)'
           message: 'spec.rollout.requestTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.requestRetries==oldSelf.spec.rollout.requestRetries)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.requestRetries)?self.spec.rollout.requestRetries:3)==(has(oldSelf.spec.rollout.requestRetries)?oldSelf.spec.rollout.requestRetries:3)'
           message: 'spec.rollout.requestRetries cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.sharedMemory==oldSelf.spec.rollout.sharedMemory)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.sharedMemory)?self.spec.rollout.sharedMemory:''8Gi'')==(has(oldSelf.spec.rollout.sharedMemory)?oldSelf.spec.rollout.sharedMemory:''8Gi'')'
           message: 'spec.rollout.sharedMemory cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.engineArgs==oldSelf.spec.rollout.engineArgs)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.engineArgs==oldSelf.spec.rollout.engineArgs'
           message: 'spec.rollout.engineArgs cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.image)==has(oldSelf.spec.learner.image)&&(!has(self.spec.learner.image)||self.spec.learner.image==oldSelf.spec.learner.image))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.image)?self.spec.learner.image:''\x00'')==(has(oldSelf.spec.learner.image)?oldSelf.spec.learner.image:''\x00'')'
           message: 'spec.learner.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.imagePullPolicy)==has(oldSelf.spec.learner.imagePullPolicy)&&(!has(self.spec.learner.imagePullPolicy)||self.spec.learner.imagePullPolicy==oldSelf.spec.learner.imagePullPolicy))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.imagePullPolicy)?self.spec.learner.imagePullPolicy:'''')==(has(oldSelf.spec.learner.imagePullPolicy)?oldSelf.spec.learner.imagePullPolicy:'''')'
           message: 'spec.learner.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.imagePullSecrets==oldSelf.spec.learner.imagePullSecrets)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.imagePullSecrets==oldSelf.spec.learner.imagePullSecrets'
           message: 'spec.learner.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.resources==oldSelf.spec.learner.resources)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.resources==oldSelf.spec.learner.resources'
           message: 'spec.learner.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.env==oldSelf.spec.learner.env)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.env==oldSelf.spec.learner.env'
           message: 'spec.learner.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.envFrom==oldSelf.spec.learner.envFrom)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.envFrom==oldSelf.spec.learner.envFrom'
           message: 'spec.learner.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.nodeSelector==oldSelf.spec.learner.nodeSelector)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.nodeSelector==oldSelf.spec.learner.nodeSelector'
           message: 'spec.learner.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.tolerations==oldSelf.spec.learner.tolerations)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.tolerations==oldSelf.spec.learner.tolerations'
           message: 'spec.learner.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.affinity==oldSelf.spec.learner.affinity)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.affinity==oldSelf.spec.learner.affinity'
           message: 'spec.learner.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.volumes==oldSelf.spec.learner.volumes)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.volumes==oldSelf.spec.learner.volumes'
           message: 'spec.learner.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.volumeMounts==oldSelf.spec.learner.volumeMounts)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.volumeMounts==oldSelf.spec.learner.volumeMounts'
           message: 'spec.learner.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.securityContext==oldSelf.spec.learner.securityContext)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.securityContext==oldSelf.spec.learner.securityContext'
           message: 'spec.learner.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.priorityClassName)==has(oldSelf.spec.learner.priorityClassName)&&(!has(self.spec.learner.priorityClassName)||self.spec.learner.priorityClassName==oldSelf.spec.learner.priorityClassName))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.priorityClassName)?self.spec.learner.priorityClassName:''\x00'')==(has(oldSelf.spec.learner.priorityClassName)?oldSelf.spec.learner.priorityClassName:''\x00'')'
           message: 'spec.learner.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.schedulerName)==has(oldSelf.spec.learner.schedulerName)&&(!has(self.spec.learner.schedulerName)||self.spec.learner.schedulerName==oldSelf.spec.learner.schedulerName))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.schedulerName)?self.spec.learner.schedulerName:''\x00'')==(has(oldSelf.spec.learner.schedulerName)?oldSelf.spec.learner.schedulerName:''\x00'')'
           message: 'spec.learner.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.maxUnavailable)==has(oldSelf.spec.learner.maxUnavailable)&&(!has(self.spec.learner.maxUnavailable)||self.spec.learner.maxUnavailable==oldSelf.spec.learner.maxUnavailable))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.maxUnavailable)?self.spec.learner.maxUnavailable:-1)==(has(oldSelf.spec.learner.maxUnavailable)?oldSelf.spec.learner.maxUnavailable:-1)'
           message: 'spec.learner.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.podTemplate==oldSelf.spec.learner.podTemplate)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.podTemplate==oldSelf.spec.learner.podTemplate'
           message: 'spec.learner.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.replicas==oldSelf.spec.learner.replicas)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.replicas)?self.spec.learner.replicas:1)==(has(oldSelf.spec.learner.replicas)?oldSelf.spec.learner.replicas:1)'
           message: 'spec.learner.replicas cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.processesPerNode==oldSelf.spec.learner.processesPerNode)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.processesPerNode)?self.spec.learner.processesPerNode:1)==(has(oldSelf.spec.learner.processesPerNode)?oldSelf.spec.learner.processesPerNode:1)'
           message: 'spec.learner.processesPerNode cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.zeroStage==oldSelf.spec.learner.zeroStage)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.zeroStage)?self.spec.learner.zeroStage:2)==(has(oldSelf.spec.learner.zeroStage)?oldSelf.spec.learner.zeroStage:2)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.learningRate)||has(oldSelf.spec.learner.learningRate)&&self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
           message: spec.learner.learningRate cannot be changed after the job has started; change it back or use another name
@@ -3418,107 +3201,107 @@ spec:
           message: spec.learner.stopOnCollapse cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.warmupSteps)||has(oldSelf.spec.learner.warmupSteps)&&self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
           message: spec.learner.warmupSteps cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRateSchedule==oldSelf.spec.learner.learningRateSchedule)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.learningRateSchedule)?self.spec.learner.learningRateSchedule:''constant'')==(has(oldSelf.spec.learner.learningRateSchedule)?oldSelf.spec.learner.learningRateSchedule:''constant'')'
           message: spec.learner.learningRateSchedule cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.weightDecay==oldSelf.spec.learner.weightDecay)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.weightDecay)?self.spec.learner.weightDecay:0.01)==(has(oldSelf.spec.learner.weightDecay)?oldSelf.spec.learner.weightDecay:0.01)'
           message: spec.learner.weightDecay cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.adamBetas==oldSelf.spec.learner.adamBetas)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.adamBetas)?self.spec.learner.adamBetas:[0.9,0.999])==(has(oldSelf.spec.learner.adamBetas)?oldSelf.spec.learner.adamBetas:[0.9,0.999])'
           message: spec.learner.adamBetas cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.adamEpsilon)||has(oldSelf.spec.learner.adamEpsilon)&&self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
           message: spec.learner.adamEpsilon cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.maxGradNorm==oldSelf.spec.learner.maxGradNorm)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.maxGradNorm)?self.spec.learner.maxGradNorm:1.0)==(has(oldSelf.spec.learner.maxGradNorm)?oldSelf.spec.learner.maxGradNorm:1.0)'
           message: spec.learner.maxGradNorm cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.microBatchTokens)||has(oldSelf.spec.learner.microBatchTokens)&&self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.learner.microBatchTokens)||has(oldSelf.spec.learner.microBatchTokens)&&self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.gradientCheckpointing)||has(oldSelf.spec.learner.gradientCheckpointing)&&self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.learner.gradientCheckpointing)||has(oldSelf.spec.learner.gradientCheckpointing)&&self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.offloadActivations)==has(oldSelf.spec.learner.offloadActivations)&&(!has(self.spec.learner.offloadActivations)||self.spec.learner.offloadActivations==oldSelf.spec.learner.offloadActivations))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.offloadActivations)?has(oldSelf.spec.learner.offloadActivations)&&self.spec.learner.offloadActivations==oldSelf.spec.learner.offloadActivations:!has(oldSelf.spec.learner.offloadActivations))'
           message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.reduceOncePerUpdate)==has(oldSelf.spec.learner.reduceOncePerUpdate)&&(!has(self.spec.learner.reduceOncePerUpdate)||self.spec.learner.reduceOncePerUpdate==oldSelf.spec.learner.reduceOncePerUpdate))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.reduceOncePerUpdate)?has(oldSelf.spec.learner.reduceOncePerUpdate)&&self.spec.learner.reduceOncePerUpdate==oldSelf.spec.learner.reduceOncePerUpdate:!has(oldSelf.spec.learner.reduceOncePerUpdate))'
           message: 'spec.learner.reduceOncePerUpdate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.offload==oldSelf.spec.learner.offload)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.offload)?self.spec.learner.offload:''none'')==(has(oldSelf.spec.learner.offload)?oldSelf.spec.learner.offload:''none'')'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.deepspeed==oldSelf.spec.learner.deepspeed)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.deepspeed)?dyn(self.spec.learner.deepspeed):{})==(has(oldSelf.spec.learner.deepspeed)?dyn(oldSelf.spec.learner.deepspeed):{})'
           message: spec.learner.deepspeed cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.sharedMemory==oldSelf.spec.learner.sharedMemory)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.sharedMemory)?self.spec.learner.sharedMemory:''8Gi'')==(has(oldSelf.spec.learner.sharedMemory)?oldSelf.spec.learner.sharedMemory:''8Gi'')'
           message: 'spec.learner.sharedMemory cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.collectiveTimeoutSeconds==oldSelf.spec.learner.collectiveTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.collectiveTimeoutSeconds)?self.spec.learner.collectiveTimeoutSeconds:1800.0)==(has(oldSelf.spec.learner.collectiveTimeoutSeconds)?oldSelf.spec.learner.collectiveTimeoutSeconds:1800.0)'
           message: 'spec.learner.collectiveTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.reportTo==oldSelf.spec.learner.reportTo)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.reportTo==oldSelf.spec.learner.reportTo'
           message: 'spec.learner.reportTo cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.image)==has(oldSelf.spec.allocator.image)&&(!has(self.spec.allocator.image)||self.spec.allocator.image==oldSelf.spec.allocator.image))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.allocator.image)?self.spec.allocator.image:''\x00'')==(has(oldSelf.spec.allocator.image)?oldSelf.spec.allocator.image:''\x00'')'
           message: 'spec.allocator.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.imagePullPolicy)==has(oldSelf.spec.allocator.imagePullPolicy)&&(!has(self.spec.allocator.imagePullPolicy)||self.spec.allocator.imagePullPolicy==oldSelf.spec.allocator.imagePullPolicy))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.allocator.imagePullPolicy)?self.spec.allocator.imagePullPolicy:'''')==(has(oldSelf.spec.allocator.imagePullPolicy)?oldSelf.spec.allocator.imagePullPolicy:'''')'
           message: 'spec.allocator.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.imagePullSecrets==oldSelf.spec.allocator.imagePullSecrets)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.imagePullSecrets==oldSelf.spec.allocator.imagePullSecrets'
           message: 'spec.allocator.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.resources==oldSelf.spec.allocator.resources)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.resources==oldSelf.spec.allocator.resources'
           message: 'spec.allocator.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.env==oldSelf.spec.allocator.env)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.env==oldSelf.spec.allocator.env'
           message: 'spec.allocator.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.envFrom==oldSelf.spec.allocator.envFrom)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.envFrom==oldSelf.spec.allocator.envFrom'
           message: 'spec.allocator.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.nodeSelector==oldSelf.spec.allocator.nodeSelector)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.nodeSelector==oldSelf.spec.allocator.nodeSelector'
           message: 'spec.allocator.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.tolerations==oldSelf.spec.allocator.tolerations)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.tolerations==oldSelf.spec.allocator.tolerations'
           message: 'spec.allocator.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.affinity==oldSelf.spec.allocator.affinity)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.affinity==oldSelf.spec.allocator.affinity'
           message: 'spec.allocator.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.volumes==oldSelf.spec.allocator.volumes)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.volumes==oldSelf.spec.allocator.volumes'
           message: 'spec.allocator.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.volumeMounts==oldSelf.spec.allocator.volumeMounts)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.volumeMounts==oldSelf.spec.allocator.volumeMounts'
           message: 'spec.allocator.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.securityContext==oldSelf.spec.allocator.securityContext)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.securityContext==oldSelf.spec.allocator.securityContext'
           message: 'spec.allocator.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.priorityClassName)==has(oldSelf.spec.allocator.priorityClassName)&&(!has(self.spec.allocator.priorityClassName)||self.spec.allocator.priorityClassName==oldSelf.spec.allocator.priorityClassName))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.allocator.priorityClassName)?self.spec.allocator.priorityClassName:''\x00'')==(has(oldSelf.spec.allocator.priorityClassName)?oldSelf.spec.allocator.priorityClassName:''\x00'')'
           message: 'spec.allocator.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.schedulerName)==has(oldSelf.spec.allocator.schedulerName)&&(!has(self.spec.allocator.schedulerName)||self.spec.allocator.schedulerName==oldSelf.spec.allocator.schedulerName))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.allocator.schedulerName)?self.spec.allocator.schedulerName:''\x00'')==(has(oldSelf.spec.allocator.schedulerName)?oldSelf.spec.allocator.schedulerName:''\x00'')'
           message: 'spec.allocator.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.maxUnavailable)==has(oldSelf.spec.allocator.maxUnavailable)&&(!has(self.spec.allocator.maxUnavailable)||self.spec.allocator.maxUnavailable==oldSelf.spec.allocator.maxUnavailable))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.allocator.maxUnavailable)?self.spec.allocator.maxUnavailable:-1)==(has(oldSelf.spec.allocator.maxUnavailable)?oldSelf.spec.allocator.maxUnavailable:-1)'
           message: 'spec.allocator.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.podTemplate==oldSelf.spec.allocator.podTemplate)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.podTemplate==oldSelf.spec.allocator.podTemplate'
           message: 'spec.allocator.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.requestTimeoutSeconds==oldSelf.spec.allocator.requestTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.allocator.requestTimeoutSeconds)?self.spec.allocator.requestTimeoutSeconds:60.0)==(has(oldSelf.spec.allocator.requestTimeoutSeconds)?oldSelf.spec.allocator.requestTimeoutSeconds:60.0)'
           message: 'spec.allocator.requestTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.backend==oldSelf.spec.weightSync.backend)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.weightSync.backend)?self.spec.weightSync.backend:''http'')==(has(oldSelf.spec.weightSync.backend)?oldSelf.spec.weightSync.backend:''http'')'
           message: 'spec.weightSync.backend cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.medium==oldSelf.spec.weightSync.medium)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.weightSync.medium)?self.spec.weightSync.medium:''Disk'')==(has(oldSelf.spec.weightSync.medium)?oldSelf.spec.weightSync.medium:''Disk'')'
           message: 'spec.weightSync.medium cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.timeoutSeconds==oldSelf.spec.weightSync.timeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.weightSync.timeoutSeconds)?self.spec.weightSync.timeoutSeconds:600.0)==(has(oldSelf.spec.weightSync.timeoutSeconds)?oldSelf.spec.weightSync.timeoutSeconds:600.0)'
           message: 'spec.weightSync.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.paritySamples==oldSelf.spec.weightSync.paritySamples)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.weightSync.paritySamples)?self.spec.weightSync.paritySamples:4)==(has(oldSelf.spec.weightSync.paritySamples)?oldSelf.spec.weightSync.paritySamples:4)'
           message: 'spec.weightSync.paritySamples cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.weightSync.parityTolerance)==has(oldSelf.spec.weightSync.parityTolerance)&&(!has(self.spec.weightSync.parityTolerance)||self.spec.weightSync.parityTolerance==oldSelf.spec.weightSync.parityTolerance))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.weightSync.parityTolerance)?self.spec.weightSync.parityTolerance:-1.0)==(has(oldSelf.spec.weightSync.parityTolerance)?oldSelf.spec.weightSync.parityTolerance:-1.0)'
           message: 'spec.weightSync.parityTolerance cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation==oldSelf.spec.evaluation)'
+        - rule: '!has(oldSelf.status.startTime)||!(false in [(has(self.spec.evaluation.everyIterations)?self.spec.evaluation.everyIterations:5)==(has(oldSelf.spec.evaluation.everyIterations)?oldSelf.spec.evaluation.everyIterations:5),(has(self.spec.evaluation.beforeTraining)?self.spec.evaluation.beforeTraining:true)==(has(oldSelf.spec.evaluation.beforeTraining)?oldSelf.spec.evaluation.beforeTraining:true),(!has(self.spec.evaluation.datasets)||has(oldSelf.spec.evaluation.datasets)&&self.spec.evaluation.datasets==oldSelf.spec.evaluation.datasets),(!has(self.spec.evaluation.metric)||has(oldSelf.spec.evaluation.metric)&&self.spec.evaluation.metric==oldSelf.spec.evaluation.metric),(has(self.spec.evaluation.stop)?has(oldSelf.spec.evaluation.stop)&&self.spec.evaluation.stop==oldSelf.spec.evaluation.stop:!has(oldSelf.spec.evaluation.stop))])'
           message: spec.evaluation cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)==has(oldSelf.spec.storage.existingClaim)&&(!has(self.spec.storage.existingClaim)||self.spec.storage.existingClaim==oldSelf.spec.storage.existingClaim))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)?self.spec.storage.existingClaim:''\x00'')==(has(oldSelf.spec.storage.existingClaim)?oldSelf.spec.storage.existingClaim:''\x00'')'
           message: spec.storage.existingClaim cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.size)||has(oldSelf.spec.storage.size)&&self.spec.storage.size==oldSelf.spec.storage.size)'
           message: spec.storage.size cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)==has(oldSelf.spec.storage.storageClassName)&&(!has(self.spec.storage.storageClassName)||self.spec.storage.storageClassName==oldSelf.spec.storage.storageClassName))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)?self.spec.storage.storageClassName:''\x00'')==(has(oldSelf.spec.storage.storageClassName)?oldSelf.spec.storage.storageClassName:''\x00'')'
           message: spec.storage.storageClassName cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its
             claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.accessModes)||has(oldSelf.spec.storage.accessModes)&&self.spec.storage.accessModes==oldSelf.spec.storage.accessModes)'
           message: spec.storage.accessModes cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.volume==oldSelf.spec.storage.volume)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.storage.volume==oldSelf.spec.storage.volume'
           message: spec.storage.volume cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.checkpointEveryIterations==oldSelf.spec.storage.checkpointEveryIterations)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.checkpointEveryIterations)?self.spec.storage.checkpointEveryIterations:5)==(has(oldSelf.spec.storage.checkpointEveryIterations)?oldSelf.spec.storage.checkpointEveryIterations:5)'
           message: spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job
             and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.storage.keepLast==oldSelf.spec.storage.keepLast)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.storage.keepLast)?self.spec.storage.keepLast:2)==(has(oldSelf.spec.storage.keepLast)?oldSelf.spec.storage.keepLast:2)'
           message: 'spec.storage.keepLast cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.keepBest==oldSelf.spec.storage.keepBest)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.keepBest)?self.spec.storage.keepBest:true)==(has(oldSelf.spec.storage.keepBest)?oldSelf.spec.storage.keepBest:true)'
           message: spec.storage.keepBest cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.saveSamples==oldSelf.spec.storage.saveSamples)'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.saveSamples)?self.spec.storage.saveSamples:true)==(has(oldSelf.spec.storage.saveSamples)?oldSelf.spec.storage.saveSamples:true)'
           message: spec.storage.saveSamples cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.storage.mirror)==has(oldSelf.spec.storage.mirror)&&(!has(self.spec.storage.mirror)||self.spec.storage.mirror==oldSelf.spec.storage.mirror))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.storage.mirror)?has(oldSelf.spec.storage.mirror)&&!(false in [self.spec.storage.mirror.url==oldSelf.spec.storage.mirror.url,(has(self.spec.storage.mirror.endpoint)?self.spec.storage.mirror.endpoint:''\x00'')==(has(oldSelf.spec.storage.mirror.endpoint)?oldSelf.spec.storage.mirror.endpoint:''\x00''),(has(self.spec.storage.mirror.timeoutSeconds)?self.spec.storage.mirror.timeoutSeconds:120.0)==(has(oldSelf.spec.storage.mirror.timeoutSeconds)?oldSelf.spec.storage.mirror.timeoutSeconds:120.0)]):!has(oldSelf.spec.storage.mirror))'
           message: 'spec.storage.mirror cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.commonMetadata)==has(oldSelf.spec.commonMetadata)&&(!has(self.spec.commonMetadata)||self.spec.commonMetadata==oldSelf.spec.commonMetadata))'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.commonMetadata)?has(oldSelf.spec.commonMetadata)&&self.spec.commonMetadata==oldSelf.spec.commonMetadata:!has(oldSelf.spec.commonMetadata))'
           message: 'spec.commonMetadata cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.managedBy)==has(oldSelf.spec.managedBy)&&(!has(self.spec.managedBy)||self.spec.managedBy==oldSelf.spec.managedBy))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.managedBy)?self.spec.managedBy:''\x00'')==(has(oldSelf.spec.managedBy)?oldSelf.spec.managedBy:''\x00'')'
           message: spec.managedBy cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!self.spec.rollout.colocate||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!(has(self.spec.rollout.colocate)?self.spec.rollout.colocate:false)||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas'
           message: 'spec.rollout.replicas with colocate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.evaluation.datasets)||!has(oldSelf.spec.evaluation.datasets)||self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name))'
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.evaluation.datasets)||!has(oldSelf.spec.evaluation.datasets)||self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name)'
           message: spec.evaluation.datasets cannot be changed after the job has started; change it back or use another name

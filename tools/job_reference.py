@@ -16,7 +16,9 @@ from gvm_api.base import section_of
 from gvm_api.job_file.changes import ON_RESUME, WHILE_SUSPENDED
 from gvm_api.spec import API_VERSION, KIND, JobSpec, PodSpec
 from gvm_api.spec.affects import Affects
+from gvm_api.spec.defaults import DERIVED
 from tools.crd import retired
+from tools.crd.defaults import stand_ins
 from tools.crd.definition import schema
 from tools.crd.immutability import fields
 from tools.crd.rules import declared_rules
@@ -92,19 +94,21 @@ def text() -> str:
     """The whole page as Markdown."""
     whole = schema()
     retired.drop_from(whole)
-    _add_defaults_in_lists(whole)
+    _add_defaults(whole)
     job = whole["properties"]
     rows = [row for row in _rows(job["status"], "") if row.top not in names.ROLES or "." not in row.path]  # as roles[]
     status = _section("status", job["status"]["description"], rows, has_defaults=False)
     return "\n\n".join((_HEAD, _main_fields(), *_sections(job["spec"]), status, _conflicts(), _changing())) + "\n"
 
 
-def _add_defaults_in_lists(job: Schema, model: type[BaseModel] = JobSpec, path: str = "spec") -> None:
-    """The CRD has no defaults in the entries of lists, but the models apply them."""
+def _add_defaults(job: Schema, model: type[BaseModel] = JobSpec, path: str = "spec") -> None:
+    """The CRD lacks the defaults that the models apply. A derived one is in its field's description."""
     for field in model.model_fields.values():
         place = f"{path}.{field.alias}"
+        if place in stand_ins() and place.removeprefix("spec.") not in DERIVED:
+            at(job, place)["default"] = stand_ins()[place]
         if section := section_of(field):
-            _add_defaults_in_lists(job, section, f"{place}[]" if "items" in at(job, place) else place)
+            _add_defaults(job, section, f"{place}[]" if "items" in at(job, place) else place)
         elif "[]" in path and isinstance(field.default, str | int | float):
             at(job, place)["default"] = field.default
 

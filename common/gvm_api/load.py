@@ -16,8 +16,8 @@ from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import RetiredError, SpecError
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
+from gvm_api.migrations import filled_in, new_jobs
 from gvm_api.migrations import jobs as recorded
-from gvm_api.migrations import new_jobs
 from gvm_api.migrations.continuing import continuing
 from gvm_api.migrations.retired import found_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
@@ -146,7 +146,7 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
         raise RetiredError(retired)
     elif "spec" in manifest:
         manifest = manifest | {"spec": new_jobs.without_retired(manifest["spec"])}
-    manifest = _with_suspend_alias(manifest)
+    manifest = _with_suspend_alias(filled_in.without_dual_clip(manifest))
     try:
         return GVMTrainingJob.model_validate_json(
             json.dumps(manifest), strict=True, by_alias=True, by_name=False, context={IS_RECORDED: is_recorded}
@@ -204,7 +204,7 @@ def job_warnings(job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict
 
     `written` is the spec that its author wrote, if the manifest is a stored one with all defaults.
     """
-    is_stored = "uid" in manifest.get("metadata", {})  # the API server has filled in fields that are now retired
+    is_stored = "uid" in manifest.get("metadata", {})  # an earlier API server has filled in fields that are now retired
     leftovers = new_jobs.leftovers(written if is_stored else manifest["spec"])
     return [*leftovers, *unused_fields(job.spec, written or manifest["spec"])]
 

@@ -58,11 +58,10 @@ def test_the_example_is_admitted_and_defaulted(namespace: str) -> None:
     applied = kubectl("apply", "-n", namespace, "-f", "-", stdin=example())
     assert applied.returncode == 0, applied.stderr
     job = json.loads(kubectl("get", JOBS, "arithmetic", "-n", namespace, "-o", "json").stdout)
-    assert job["spec"]["algorithm"]["dualClip"] == 3
-    assert "clipLow" not in job["spec"]["algorithm"], "the operator derives it"
-    assert job["spec"]["runPolicy"]["backoffLimit"] == 3
-    assert job["spec"]["runPolicy"]["cleanupPolicy"] == "Running"
-    assert job["spec"]["allocation"]["prior"] == {"source": "predicted", "accepted": 1, "rejected": 1}
+    assert not job["spec"]["algorithm"].keys() & {"dualClip", "clipLow"}, "the operator resolves them"
+    assert (job["spec"]["runPolicy"], job["spec"]["suspend"]) == ({}, False)
+    scale = kubectl("get", JOBS, "arithmetic", "-n", namespace, "--subresource=scale", "-o", "jsonpath={.spec}")
+    assert json.loads(scale.stdout) == {"replicas": 1}
     assert "revision" not in job["spec"]["model"]
     listed = kubectl("get", JOBS, "-n", namespace).stdout
     assert listed.split("\n")[0].split() == [
@@ -97,7 +96,7 @@ def test_null_field_is_treated_as_omitted(namespace: str) -> None:
     spec = json.loads(applied.stdout)["spec"]
     assert "revision" not in spec["model"]
     assert "image" not in spec["rollout"]
-    assert spec["reward"]["workers"] == 2
+    assert "workers" not in spec["reward"]
 
 
 @pytest.mark.parametrize(

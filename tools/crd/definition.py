@@ -5,9 +5,8 @@ Owns names, printed columns and everything around the schema. The validation rul
 
 from gvm_api.migrations.first_release import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
-from gvm_api.spec.defaults import DERIVED
 from gvm_api.status import JobStatus
-from tools.crd import retired
+from tools.crd import defaults, retired
 from tools.crd.rules import rules
 from tools.crd.structural import Schema, at, structural, without_defaults
 
@@ -46,7 +45,7 @@ def definition() -> Schema:
             {"name": name, "type": kind, "jsonPath": path} | ({"priority": priority} if priority else {})
             for name, kind, path, priority in COLUMNS
         ],
-        "schema": {"openAPIV3Schema": schema()},
+        "schema": {"openAPIV3Schema": _without_repeats(schema(), "", {})},
     }
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -81,18 +80,22 @@ def schema() -> Schema:
     at(job, "status")["default"] = {"observedGeneration": -1}
     _admit_earlier_releases(job)
     retired.keep_in(job)
-    _remove_derived_defaults(job)
+    defaults.remove_from(job)
     for path, path_rules in rules(job).items():
         at(job, path)["x-kubernetes-validations"] = [rule._asdict() for rule in path_rules]
     return job
 
 
-def _remove_derived_defaults(job: Schema) -> None:
-    """The operator derives them. What the API server fills in could not be told from a job's own choice."""
-    for path in DERIVED:
-        section, _, name = f"spec.{path}".rpartition(".")
-        at(job, f"spec.{path}").pop("default", None)
-        at(job, section).get("default", {}).pop(name, None)
+def _without_repeats(node: Schema, path: str, described: dict[str, str]) -> Schema:
+    """With a reference in place of a long description that an earlier field has. `described` has their paths."""
+    if text := node.get("description"):
+        reference = f"As {described.setdefault(text, path)}."
+        node["description"] = text if described[text] == path else min(text, reference, key=len)
+    for name, field in node.get("properties", {}).items():
+        _without_repeats(field, f"{path}.{name}".lstrip("."), described)
+    for name, field in node.get("items", {}).get("properties", {}).items():
+        _without_repeats(field, f"{path}[].{name}", described)
+    return node
 
 
 def _admit_earlier_releases(job: Schema) -> None:

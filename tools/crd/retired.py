@@ -48,11 +48,16 @@ def rules(job: Schema) -> Iterator[Validation]:
         yield Validation(" || ".join(allowed), f"{what} {'are' if len(row.values) > 1 else 'is'} retired; {row.fix}")
 
 
-def excusing(holds: str, place: str) -> str:
-    """A rule of the section at `place`, which a job passes if a field that it reads has a retired value."""
+def excusing(holds: str, when: str, place: str) -> str:
+    """A rule of the section at `place`, which a job passes if a field that it reads has a retired value.
+
+    That goes without saying if `when`, the condition for refusing, demands one of today's values.
+    """
+    while (demands := re.sub(r"\([^()]*\)", "", when)) != when:  # negations and alternatives are in parentheses
+        when = demands
     for row in table.RETIRED:
         field = f"self{f'spec.{row.path}'.removeprefix(place)}"
-        if row.values and re.search(rf"{re.escape(field)}\b", holds):
+        if row.values and re.search(rf"{re.escape(field)}\b", holds) and f"{field} in [" not in demands:
             holds = f"{holds} || has({field}) && {field} in {list(row.values)}"
     return holds
 

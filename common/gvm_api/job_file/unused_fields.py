@@ -12,12 +12,11 @@ from pydantic.alias_generators import to_camel
 
 from gvm_api import resolved
 from gvm_api.errors import SpecProblem
+from gvm_api.migrations.filled_in import is_filled_in
 from gvm_api.spec import JobSpec, PodSpec
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse alpha beta gradNorm measureVariance"
 _OF_FIXED_RATES = "prior.accepted prior.rejected discount memory"
-_ALWAYS_WRITTEN = {"alpha", "beta", "discount", "gradNorm", "maxSamples", "parity", "prior"}
-"""If an allocation has all of these, its defaults were written out by the API server or by a run."""
 
 
 class _UnusedFields(NamedTuple):
@@ -35,8 +34,7 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
         spec: the job's spec.
         written: the same as the user wrote it. If all defaults are written out, only other values count as set.
     """
-    has_defaults = isinstance(written.get("allocation"), dict) and written["allocation"].keys() >= _ALWAYS_WRITTEN
-    unreported = set(_set_paths(spec, written, has_defaults=has_defaults))
+    unreported = set(_set_paths(spec, written, has_defaults=is_filled_in(written)))
     warnings: list[str] = []
     for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
         paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]

@@ -21,11 +21,13 @@ from job_cases import (
     Changes,
     job_with,
 )
+from tools.crd.defaults import stand_ins
 from tools.crd.immutability import fields as declared_fields
 
 from gvm_api.job_file.changes import WHILE_SUSPENDED
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_api.spec.defaults import unset
+from gvm_api.paths import is_stated, section_at
+from gvm_api.spec.defaults import DERIVED, unset
 
 
 @pytest.mark.parametrize("path", GOOD, ids=[path.name for path in GOOD])
@@ -64,7 +66,7 @@ def test_immutable_field_cannot_change_after_the_job_starts(
 
     assert names in changes_refused(changed, RUNNING)
     keeps_its_record = where.removeprefix("spec/").replace("/", ".") in unset(validate_job(RUNNING).spec)
-    assert (names in changes_refused(RUNNING, changed)) != (keeps_its_record and names.count(".") == 2)
+    assert (names in changes_refused(RUNNING, changed)) != keeps_its_record
     for status in (None, {"phase": "Pending"}):
         assert changes_refused({**changed, "status": status}, {**RUNNING, "status": status}) == []
     may_change = names in [path for path, affects in declared_fields() if affects <= WHILE_SUSPENDED]
@@ -76,6 +78,18 @@ def test_change_to_a_mutable_field_of_a_running_job_is_admitted(api_server: Any,
     changed = job_with({where: MUTABLE_VALUES[where]}, RUNNING)
     assert api_server.admit(changed, RUNNING) == []
     assert api_server.admit(RUNNING, changed) == []
+
+
+def test_a_default_may_be_written_out_or_left_out_while_the_job_runs(api_server: Any) -> None:
+    optional = {"spec/model/lora": {}, "spec/code": {}, "spec/sft/steps": 1, "spec/storage/mirror/url": "s3://a/b"}
+    short = job_with(optional, RUNNING)
+    spec = validate_job(short).spec
+    places = {path: path.replace(".", "/") for path in stand_ins() if section_at(spec, path.removeprefix("spec."))}
+    left_out = {path for path in places if not is_stated(spec, path.removeprefix("spec."))}
+    fixed = {places[path]: stand_ins()[path] for path in left_out if path.removeprefix("spec.") not in DERIVED}
+    as_stored_earlier = job_with(fixed, short)
+    assert len(fixed) > 70
+    assert api_server.admit(short, as_stored_earlier) == api_server.admit(as_stored_earlier, short) == []
 
 
 def test_every_field_is_classified_as_mutable_or_immutable(api_server: Any) -> None:
@@ -98,8 +112,9 @@ def test_each_field_that_may_not_change_at_any_time_has_a_rule_that_notices_a_ch
     sections = ("spec.reward.", "spec.environment.", "spec.algorithm.", "spec.weightSync.")  # FROZEN has the others
     for path in (path for path, _ in declared_fields() if path.startswith(sections)):
         node, name = nodes[path], path.rpartition(".")[2]
-        choices = node.get("enum") or [special.get(name) or examples.get(node["type"], not node.get("default"))]
-        value = next(each for each in reversed(choices) if each != node.get("default"))
+        default = stand_ins().get(path)
+        choices = node.get("enum") or [special.get(name) or examples.get(node["type"], not default)]
+        value = next(each for each in reversed(choices) if each != default)
         change = (
             {"spec/reward/parts": [{"name": "a", name: value}]} if "[]" in path else {path.replace(".", "/"): value}
         )

@@ -1,5 +1,7 @@
 """The smallest job is the recommended one, and whatever a job states wins."""
 
+import json
+
 import pytest
 from job_cases import COLOCATED, GSPO, ON_GPUS, PAPER, RANKED, TAUGHT, job_with
 
@@ -133,6 +135,18 @@ def test_the_api_server_fills_in_no_derived_default(api_server):
     written, stored = validate_job(manifest).spec, validate_job(api_server.defaulted(manifest)).spec
     assert defaults.unset(stored) == list(defaults.DERIVED)
     assert stored == written
+
+
+@pytest.mark.parametrize(("changes", "loss"), [({}, "dppo"), ({"spec/algorithm/dualClip": 3.0}, "clip")])
+def test_a_job_that_samples_ahead_has_the_same_loss_in_a_cluster(api_server, changes, loss):
+    manifest = job_with(AHEAD | changes)
+    spec = validate_job(manifest).spec
+    derived = {"loss", "clip_low", "clip_high"}
+    as_stored_earlier = spec.model_dump(mode="json", exclude_none=True, exclude={"algorithm": derived})
+    applied = {"annotations": {"kubectl.kubernetes.io/last-applied-configuration": json.dumps(manifest)}}
+    earlier = manifest | {"spec": as_stored_earlier, "metadata": manifest["metadata"] | applied}
+    stored = [validate_job(each).spec for each in (api_server.defaulted(manifest), earlier)]
+    assert [each.algorithm.loss for each in (spec, *stored)] == [loss] * 3
 
 
 def test_a_recorded_job_shows_its_defaults_and_knows_which_they_are():

@@ -48,7 +48,6 @@ def test_the_shortest_job_gets_no_warning(name):
 def test_the_api_servers_defaults_change_nothing(name, api_server):
     manifest = {"metadata": {"name": "a"}, "spec": written({"name": name})}
     stored = api_server.defaulted(manifest)["spec"]
-    assert "discount" in stored["allocation"]
     assert JobSpec.model_validate(stored) == job({"name": name})
     assert unused_fields(JobSpec.model_validate(stored), stored) == []
 

@@ -11,8 +11,7 @@ from tools.crd.rules import compact
 from tools.crd.structural import structural
 
 from gvm_api import yaml_format
-from gvm_api.spec import JobSpec, SftSpec
-from gvm_api.spec.defaults import DERIVED
+from gvm_api.spec import JobSpec
 
 ROOT = Path(__file__).parents[3]
 FILE = ROOT / "crds/gvmtrainingjobs.yaml"
@@ -108,39 +107,16 @@ def test_it_is_small_enough_for_kubectl_apply() -> None:
     assert len(stored) + 5 * sum(map(stored.count, "&<>")) < 200 * 1024
 
 
-def test_defaults_match_the_models_and_status_defaults_only_mark_a_new_job() -> None:
-    def defaults(node: dict[str, Any]) -> dict[str, Any]:
-        return {k: v["default"] for k, v in node.get("properties", {}).items() if "default" in v}
-
-    spec = schema()["properties"]["spec"]["properties"]
-    job = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
-    optional = {"code": {}, "commonMetadata": {}, "environment": {"class": "a:B"}}
-    whole = JobSpec.model_validate({**job.model_dump(exclude_unset=True), **optional}).model_dump(
-        mode="json", exclude_none=True
-    )
-    whole["sft"] = SftSpec(steps=1).model_dump(mode="json")  # which excludes an environment
-    whole["dataset"]["path"] = ""  # as with sources
-    assert spec["suspend"]["default"] == whole["suspend"]
-    for section, node in spec.items():
-        filled = whole.get(section)
-        for field, value in defaults(node).items():
-            assert filled[field] == value, f"{section}.{field}"
-    status = nodes(schema()["properties"]["status"], "status")
-    assert {path: node["default"] for path, node in status if "default" in node} == {
-        "status": {"observedGeneration": -1}
+def test_the_api_server_only_fills_in_what_kubernetes_needs_and_what_is_empty() -> None:
+    defaults = {path: node["default"] for path, node in nodes(schema(), "") if "default" in node}
+    assert {path: value for path, value in defaults.items() if value != [] and not isinstance(value, dict)} == {
+        ".spec.rollout.replicas": 1,
+        ".spec.suspend": False,
     }
-
-
-def test_every_default_of_the_models_is_filled_in_unless_it_is_derived() -> None:
-    def defaults(spec):
-        return {path: node["default"] for path, node in nodes(spec, "spec") if "default" in node}
-
-    expected = defaults(structural(JobSpec.model_json_schema()))
-    for path in DERIVED:
-        section, name = path.split(".")
-        expected.pop(f"spec.{path}", None)
-        expected.get(f"spec.{section}", {}).pop(name, None)
-    assert defaults(schema()["properties"]["spec"]) == expected
+    assert {path: value for path, value in defaults.items() if path.startswith(".status")} == {
+        ".status": {"observedGeneration": -1}
+    }
+    assert not defaults.keys() & {".spec.rollout.stop", ".spec.reward.parts", ".spec.learner.deepspeed"}
 
 
 def test_bounds_and_int_or_string_values_use_kubernetes_syntax() -> None:
@@ -162,3 +138,4 @@ def test_bounds_and_int_or_string_values_use_kubernetes_syntax() -> None:
 def test_rules_lose_their_spaces_except_inside_texts() -> None:
     rule = "!has(self.a) || self.a in ['x, y', 'it\\'s == so'] && (self.b >= 1 ? self.c != \"a || b\" : false)"
     assert compact(rule) == "!has(self.a)||self.a in ['x, y','it\\'s == so']&&(self.b>=1?self.c!=\"a || b\":false)"
+    assert compact("self.a in ['x'] && self.b == ' in [1]'") == "self.a=='x'&&self.b==' in [1]'"

@@ -26,8 +26,8 @@ def test_the_committed_page_is_what_make_generate_writes() -> None:
 
 def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_server: Any) -> None:
     fields_by_section = {name: {row[0].strip("`"): row[1:] for row in rows} for name, rows in tables().items()}
-    checked = 0
-    for path, node in api_server.nodes():
+    checked, nodes = 0, dict(api_server.nodes())
+    for path, node in nodes.items():
         section, _, field = path.removeprefix("spec.").partition(".")
         if not path.startswith("spec.") or not field or field.endswith(("[]", ".*")):
             continue
@@ -42,7 +42,8 @@ def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_
         )
         if same := re.fullmatch(r"As `(\w+)\.(\S+)`\.", row[2]):
             row = fields_by_section[f"spec.{same[1]}"][same[2]]
-        assert row[2] == " ".join(node["description"].split()).replace("|", "\\|"), path
+        described = nodes.get(node["description"].removeprefix("As ").removesuffix("."), node)
+        assert row[2] == " ".join(described["description"].split()).replace("|", "\\|"), path
         checked += 1
     assert checked > 120
     assert fields_by_section["spec.algorithm"]["baseline"][0] == "`group`, `weighted`"

@@ -93,7 +93,7 @@ _SELECTS_SINGLES = equals("allocation.policy", "gvm_auto") & (
 _COMPARES_GROUPS = Expression(
     lambda spec: spec.reward.compares_groups,
     "(has(self.reward.scope) && self.reward.scope == 'group' "
-    "|| self.reward.parts.exists(part, has(part.scope) && part.scope == 'group'))",
+    "|| has(self.reward.parts) && self.reward.parts.exists(part, has(part.scope) && part.scope == 'group'))",
 )
 
 _HAS_BATCH = has("algorithm.samplesPerIteration")

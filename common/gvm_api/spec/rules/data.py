@@ -20,7 +20,7 @@ def unique_names(field: str, entry: str) -> Rule:
     """No two entries of a list have the same name."""
     is_repeated = Expression(
         lambda part: first_duplicate([member.name for member in getattr(part, field)]),
-        f"!self.{field}.all(a, self.{field}.exists_one(b, a.name == b.name))",
+        f"has(self.{field}) && !self.{field}.all(a, self.{field}.exists_one(b, a.name == b.name))",
     )
     return Rule(is_repeated, field, "name <match!r> is used twice", f"give each {entry} a different name")
 
@@ -106,11 +106,10 @@ def _names_exist(sets: str, field: str, targets: str, *, is_list: bool) -> Rule:
             if name not in (None, *names(spec)) or chosen.count(name) > 1
         ]
 
-    is_known = f"self.{targets}.exists(entry, entry.name == {'name' if is_list else f's.{field}'})"
+    is_known = f"(has(self.{targets}) && self.{targets}.exists(e, e.name == {'name' if is_list else f's.{field}'}))"
     cel = f"s.{field}.all(name, {is_known})" if is_list else is_known
-    guard = f"has(self.{sets}) && " if sets == "evaluation.datasets" else ""  # whose default is derived
     return Rule(
-        Expression(wrong, f"{guard}self.{sets}.exists(s, has(s.{field}) && !{cel})"),
+        Expression(wrong, f"has(self.{sets}) && self.{sets}.exists(s, has(s.{field}) && !{cel})"),
         f"{sets}<index>.{field}",
         f"<name!r> is not one of {targets}{', or is repeated' if is_list else ''}",
         "<fix|write names from there>",
@@ -127,7 +126,8 @@ def _names_exist(sets: str, field: str, targets: str, *, is_list: bool) -> Rule:
 _HAS_COLUMN = "has({0}.imageField) && {0}.imageField != ''"
 _HAS_IMAGES = Expression(
     lambda spec: spec.has_images,
-    f"({_HAS_COLUMN.format('self.dataset')} || self.dataset.sources.exists(s, {_HAS_COLUMN.format('s')}) "
+    f"({_HAS_COLUMN.format('self.dataset')} "
+    f"|| has(self.dataset.sources) && self.dataset.sources.exists(s, {_HAS_COLUMN.format('s')}) "
     f"|| has(self.evaluation.datasets) && self.evaluation.datasets.exists(d, {_HAS_COLUMN.format('d')}) "
     "|| has(self.dataset.maxImagePixels) "
     f"|| {filled('dataset.imageHosts').cel})",
@@ -143,7 +143,7 @@ def text_only(section: str) -> Rule:
 _HAS_SFT_DATASET = has("sft") & has("sft.dataset")
 _SOURCES_DIFFER = Expression(
     lambda spec: any(s.system_prompt is not None or s.prompt_template or s.rewards for s in spec.dataset.sources),
-    "self.dataset.sources.exists(s, has(s.systemPrompt) || has(s.promptTemplate) "
+    "has(self.dataset.sources) && self.dataset.sources.exists(s, has(s.systemPrompt) || has(s.promptTemplate) "
     "|| has(s.rewards) && size(s.rewards) > 0)",
 )
 

@@ -105,7 +105,7 @@ REWARD = (
     ),
     unique_names("parts", "part"),
     Rule(
-        Expression(lambda reward: len(reward.parts) > 1, "size(self.parts) > 1") & ~has("acceptBy"),
+        Expression(lambda reward: len(reward.parts) > 1, "has(self.parts) && size(self.parts) > 1") & ~has("acceptBy"),
         "parts",
         "need acceptBy, the part that says if an answer is correct",
         "add acceptBy: <first|NAME>",
