@@ -200,11 +200,11 @@ def test_a_response_that_breaks_the_reward_counts_as_wrong(monkeypatch):
 
 @pytest.mark.parametrize("baseline", ["group", pytest.param("weighted", marks=pytest.mark.slow)])
 def test_a_run_that_cannot_learn_fails_with_the_cause_and_leaves_no_model(baseline):
-    settings = {"algorithm.maxIterations": 9, "algorithm.baseline": baseline, "reward.pattern": "never"}
+    settings = {"algorithm.maxIterations": 2, "algorithm.baseline": baseline, "reward.pattern": "never"}
     project.write_project(Path(), settings)
     failed = gvm("run", "job.yaml")
-    assert (failed.code, RUN.read_metrics().records[-1].iteration) == (2, 5)
-    assert "none of 180 responses was accepted" in failed.stderr
+    assert (failed.code, RUN.best_model.exists()) == (1, False)
+    assert "none of 72 responses was accepted" in failed.stderr
     assert "has no good model" in gvm("export", RUN.path, "out").stderr
 
 

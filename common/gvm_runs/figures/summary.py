@@ -36,7 +36,7 @@ def tool_trouble(line: IterationRecord) -> str:
 def unchanged_message(lines: Sequence[IterationRecord]) -> str:
     """A message that no update of the run had a gradient, and why. Empty if one had, or if that was not recorded."""
     trained = [line for line in lines if line.iteration > 0]
-    if {line.grad_norm for line in trained} - {None} == {0} and len(trained) == trained[-1].iteration:
+    if {line.grad_norm for line in trained} - {None} == {0} and trained[0].iteration == 1:
         since = " since SFT" if lines[0].sft else ""
         return f"{UNMOVED}{since}, apart from any weight decay: the gradient of every update was 0"
     if not trained or trained[-1].step != 0:

@@ -10,15 +10,15 @@ from itertools import accumulate, pairwise
 from statistics import fmean, median_high, median_low
 from typing import NamedTuple
 
-_LENGTHS = ((1, 2), (2, 3), (5, 2), (5, 3), (10, 5), (2, 10), (10, 10), (5, 20), (20, 20))
+_LENGTHS = ((1, 2), (2, 3), (5, 2), (5, 3), (1, 5), (10, 5), (1, 10), (2, 10), (10, 10), (5, 20), (20, 20))
 """Numbers of points in the best stretch and in the newest one."""
 _FEWEST_PROMPTS = 16
-"""In either stretch."""
+"""In the newest stretch. The best one needs half as many, because the first iteration may be all that is left of it."""
 _FEWEST_POINTS = 10
 """Needed to measure the noise, unless the samples' standard deviation is known."""
 _STANDARD_ERRORS = 6.0
 """High, because the best of many stretches is tested after every iteration."""
-_LOST = 0.4
+LOST = 0.4
 """The share of the reward that a decline loses at least."""
 
 
@@ -97,9 +97,10 @@ def _best_stretch(curve: Sequence[Point], length: int) -> Sequence[Point]:
 
 def _is_consistent(curve: Sequence[Point], decline: Decline) -> bool:
     """Whether it rests on enough prompts, and on more than an extreme point, and has not ended."""
-    if min(sum(point.num_prompts for point in stretch) for stretch in decline) < _FEWEST_PROMPTS:
+    num_best, num_newest = (sum(point.num_prompts for point in stretch) for stretch in decline)
+    if min(2 * num_best, num_newest) < _FEWEST_PROMPTS:
         return False
-    is_short = len(decline.best) == 1 or sum(point.num_prompts for point in decline.best) <= _FEWEST_PROMPTS
+    is_short = len(decline.best) == 1 or num_best <= _FEWEST_PROMPTS
     if is_short and decline.best[0] != curve[0]:  # only the first was not picked for its luck
         return False
     best, newest = ([point.reward for point in stretch] for stretch in decline)
@@ -119,9 +120,9 @@ def _noise(curve: Sequence[Point], decline: Decline) -> float:
 def _is_large(curve: Sequence[Point], decline: Decline, noise: float) -> bool:
     """Whether much of the reward is lost. 0 need not be the worst one, so the spread among prompts is a measure too."""
     best, lowest = mean_reward(decline.best), min(point.reward for point in curve)
-    if decline.size < _LOST * (best - lowest):
+    if decline.size < LOST * (best - lowest):
         return False
     among_prompts = noise * math.sqrt(fmean(point.num_prompts for point in decline.newest))
     if lowest < 0:
         return decline.size >= among_prompts / 2
-    return decline.size >= min(among_prompts, _LOST * best)
+    return decline.size >= min(among_prompts, LOST * best)

@@ -1,7 +1,8 @@
 """Decides whether a run has collapsed, which of its models are good, which is handed out, and which must be kept. Pure.
 
-Held-out scores outrank the training reward, which also falls if the prompts get harder or the reward changes. A score
-with many unjudged responses counts as no score. `learner.stopOnCollapse` only decides whether a collapse ends the run.
+The training reward also falls if the prompts get harder or the reward changes, so a held-out score that shows the model
+to be fine overrules it. One that shows nothing, because its set is small or hard, does not. A score with many unjudged
+responses counts as no score. `learner.stopOnCollapse` only decides whether a collapse ends the run.
 
 For example, with the accuracies 0.60 at the start, 0.88 after iteration 5, 0.84 after 10 and 0.05 after 15, the run has
 collapsed. The model of iteration 5 is handed out, that of 10 is the one to go back to, and both are kept.
@@ -17,10 +18,17 @@ from gvm_api.spec import JobSpec
 from gvm_runs.figures.evaluations import scores_of, without_inconclusive
 from gvm_runs.figures.sft import score_before_sft
 from gvm_runs.verdicts.best import best_of
-from gvm_runs.verdicts.no_update import why_it_cannot_learn
+from gvm_runs.verdicts.no_update import has_had_its_time, has_solved_everything, why_not_updated
 from gvm_runs.verdicts.relevant import relevant_records
 from gvm_runs.verdicts.reward_fall import TrainingCurve, training_curves
-from gvm_runs.verdicts.score_fall import ScoreTrend, first_set, is_clearly_worse, is_stuck_below, score_trends
+from gvm_runs.verdicts.score_fall import (
+    ScoreTrend,
+    first_set,
+    is_clearly_worse,
+    is_stuck_below,
+    score_trends,
+    shows_model_fine,
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -61,11 +69,12 @@ class GoodModels:
     def collapse(self) -> Collapse | None:
         """The collapse that holds. None if there was none, or if the model has recovered.
 
-        A collapse stops runs and withholds models, so a fall in training needs a held-out score to confirm it. If the
+        A collapse stops runs and withholds models, so a fall in training waits for a held-out score. If the
         training reward drops from 0.8 to 0.1 after iteration 10, the run has
 
         - collapsed, if the held-out accuracy falls from 0.80 at iteration 10 to 0.15 at 15;
         - not collapsed, if that accuracy stays at 0.80, because only the training prompts have become harder;
+        - collapsed, if it stays at 0.10 on ten prompts, as that of a ruined model could;
         - not collapsed yet, before iteration 15 is evaluated (see `awaits_evaluation`);
         - collapsed, if the job has no held-out set, because no better evidence will come.
         """
@@ -80,7 +89,7 @@ class GoodModels:
             )
         by_training = min(each.last_good for each in self._curves if each.fall)
         if any(iteration > by_training for iteration in self._scores):
-            is_confirmed = bool(fallen) or self._is_peak_lost
+            is_confirmed = bool(fallen) or self._is_peak_lost or self._is_fall_unrefuted
         else:  # no score is newer than the fall
             is_confirmed = not self._spec.evaluation.datasets or any(trend.has_collapsed for trend in fallen)
         if not is_confirmed:
@@ -96,7 +105,7 @@ class GoodModels:
     @cached_property
     def awaits_evaluation(self) -> bool:
         """Whether a training curve has fallen, and no evaluation has yet shown if the model is the cause."""
-        is_unexplained = any(curve.fall and not curve.is_fall_evaluated for curve in self._curves)
+        is_unexplained = any(curve.fall and not curve.evaluated_in_fall for curve in self._curves)
         return is_unexplained and bool(self._spec.evaluation.datasets) and self.collapse is None
 
     @property
@@ -111,8 +120,13 @@ class GoodModels:
 
     @cached_property
     def cannot_learn(self) -> str:
-        """See `why_it_cannot_learn`. Such a run fails."""
-        return why_it_cannot_learn(self._spec, self._lines)
+        """`lack_of_update`, once the run has had its time. Such a run fails at once."""
+        return self.lack_of_update if self.lack_of_update and has_had_its_time(self._lines) else ""
+
+    @cached_property
+    def lack_of_update(self) -> str:
+        """Why no iteration has taught the model anything. Empty if one has, or if there was nothing left to learn."""
+        return "" if has_solved_everything(self._lines) else self._why_not_updated
 
     @cached_property
     def last_good(self) -> int:
@@ -125,7 +139,8 @@ class GoodModels:
         by_training = min((curve.last_good for curve in self._curves), default=0)
         if fallen := [trend for trend in self._trends if trend.has_fallen]:
             return self._last_good_by_both(fallen, by_training)
-        return by_training if self._is_peak_lost else max(by_training, self._last_good_by_scores)
+        do_scores_vouch = all(trend.is_certain for trend in self._trends) and not self._is_peak_lost
+        return max(by_training, self._last_good_by_scores) if do_scores_vouch else by_training
 
     @property
     def recorded_checkpoints(self) -> set[int]:
@@ -157,7 +172,7 @@ class GoodModels:
         if self.default(checkpoints) is not None or not (checkpoints or self.collapse):
             return ""
         if (candidate := self._candidate(checkpoints)) is not None:
-            return self.cannot_learn or self.shortfall(candidate.iteration)
+            return self.lack_of_update or self.shortfall(candidate.iteration)
         return f"no checkpoint is from before the {'collapse' if self.collapse else 'fall of its training reward'}"
 
     def best(self, checkpoints: Collection[int]) -> int | None:
@@ -208,6 +223,8 @@ class GoodModels:
             roles = ("best good", "last good")
         else:
             best, newest, roles = self._highest(checkpoints), max(checkpoints, default=None), ("best", "latest")
+        if self._why_not_updated:  # its scores differ only by chance
+            best = None
         iteration = best or newest
         return None if iteration is None else Default(iteration, roles[best is None], self._scores.get(iteration))
 
@@ -218,7 +235,11 @@ class GoodModels:
         return None if best is None else best.latest_among(checkpoints)
 
     def _is_unusable(self, iteration: int) -> bool:
-        return bool((iteration and self.cannot_learn) or self.shortfall(iteration))
+        return bool((iteration and self.lack_of_update) or self.shortfall(iteration))
+
+    @cached_property
+    def _why_not_updated(self) -> str:
+        return why_not_updated(self._spec, self._lines)
 
     @cached_property
     def _curves(self) -> list[TrainingCurve]:
@@ -235,6 +256,15 @@ class GoodModels:
     @property
     def _last_good_by_scores(self) -> int:
         return min((trend.last_good for trend in self._trends), default=0)
+
+    @property
+    def _is_fall_unrefuted(self) -> bool:
+        """Whether a fall in training has been evaluated, and no score shows the model to be fine."""
+        return any(
+            not any(shows_model_fine(curve, self._lines, trend.metric) for trend in self._trends)
+            for curve in self._curves
+            if curve.evaluated_in_fall
+        )
 
     @cached_property
     def _is_peak_lost(self) -> bool:

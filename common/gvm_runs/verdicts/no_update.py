@@ -1,41 +1,56 @@
-"""Notices a run that cannot learn, because its first iterations have given it nothing to learn from."""
+"""Notices a run whose iterations have given it nothing to learn from, and decides how long it may keep trying."""
 
 from collections.abc import Sequence
+from statistics import fmean
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
+from gvm_api.wording import counted
 from gvm_runs.figures.summary import unchanged_message, why_unchanged
-from gvm_runs.verdicts.relevant import with_current_reward
+from gvm_runs.verdicts.relevant import has_other_reward, with_current_reward
 
-_PATIENCE = 5
-"""Iterations that a run gets for its first update. They begin again if its reward or its sampling is changed."""
+_FEWEST_ITERATIONS = 5
+_RESPONSES = 5000
+"""A reward that pays one response in a thousand has paid one of these in 99 runs of 100."""
+_NOT_SPARSE = 10
+"""If this many accepted responses have given no gradient, more will not help."""
 _SOLVED = 0.99
-_ROUNDING = 1e-9
 
 
-def why_it_cannot_learn(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
-    """The cause, as a clause. Empty if the run has learned, may yet learn, or has solved everything."""
-    trained = [line for line in lines if line.iteration]
-    if len(current := with_current_reward(trained)) < _PATIENCE or _has_solved_everything(current):
+def why_not_updated(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
+    """The cause, as a clause. Empty before the first iteration, and if the run has had an update."""
+    if not (trained := [line for line in lines if line.iteration]):
         return ""
+    span, current = counted(trained[-1].iteration, "iteration"), with_current_reward(trained)
     if unchanged_message(lines):
-        return f"no update has had a gradient in {trained[-1].iteration} iterations: {why_unchanged(current)}"
+        return f"no update has had a gradient in {span}: {why_unchanged(current)}"
     # A fitted baseline makes updates even from equal rewards, but they are only noise.
-    if spec.algorithm.fits_baseline and not spec.algorithm.trains_on_every_sample and _has_one_reward(trained):
-        same = f"every response in {len(trained)} iterations got the reward {trained[0].reward_mean:g}"
-        return f"{same}: {why_unchanged(current)}"
+    has_one_reward = trained[0].iteration == 1 and not any(has_other_reward(line, trained[0]) for line in trained)
+    if has_one_reward and spec.algorithm.fits_baseline and not spec.algorithm.trains_on_every_sample:
+        return f"every response in {span} got the reward {trained[0].reward_mean:g}: {why_unchanged(current)}"
     return ""
 
 
-def _has_solved_everything(lines: Sequence[IterationRecord]) -> bool:
-    num_accepted = sum((line.accept_rate or 0.0) * line.num_judged for line in lines)
-    return num_accepted >= _SOLVED * sum(line.num_samples for line in lines) > 0
+def has_had_its_time(lines: Sequence[IterationRecord]) -> bool:
+    """Whether waiting for a rare success is futile. The wait begins again if the reward or the sampling is changed."""
+    current = _current(lines)
+    if len(current) < _FEWEST_ITERATIONS:
+        return False
+    has_no_chance = all(line.truncated_fraction == 1 or not line.num_judged for line in current)
+    # Old records may have been dropped.
+    num_responses = (current[-1].iteration - current[0].iteration + 1) * fmean(line.num_samples for line in current)
+    return has_no_chance or _num_accepted(current) >= _NOT_SPARSE or num_responses >= _RESPONSES
 
 
-def _has_one_reward(trained: Sequence[IterationRecord]) -> bool:
-    means = [
-        line.reward_mean
-        for line in trained
-        if line.reward_mean is not None and line.reward_std is not None and line.reward_std < _ROUNDING
-    ]
-    return len(means) == len(trained) == trained[-1].iteration and max(means) - min(means) < _ROUNDING
+def has_solved_everything(lines: Sequence[IterationRecord]) -> bool:
+    """Whether nearly all responses were accepted, by the current reward."""
+    current = _current(lines)
+    return _num_accepted(current) >= _SOLVED * sum(line.num_samples for line in current) > 0
+
+
+def _current(lines: Sequence[IterationRecord]) -> Sequence[IterationRecord]:
+    return with_current_reward([line for line in lines if line.iteration])
+
+
+def _num_accepted(lines: Sequence[IterationRecord]) -> float:
+    return sum((line.accept_rate or 0.0) * line.num_judged for line in lines)

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from itertools import groupby
+from itertools import groupby, islice
 from statistics import fmean
 
 from gvm_api.iteration import METRICS, IterationRecord
@@ -14,6 +14,7 @@ _NEWEST = 60
 """Iterations that are always kept."""
 _BLOCK = 10
 """Older ones are kept or dropped in blocks of this many."""
+_ROUNDING = 1e-9
 
 
 def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
@@ -25,6 +26,7 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
     trained = [line for line in current if line.iteration > 0]
     kept = {line.iteration for line in (*trained[:1], *trained[-_NEWEST:], *records_on_sources(current))}
+    kept |= set(_first_signals(trained))
     kept |= {*_by_reward(with_current_reward(trained)), *_by_score(current), *_by_score(without_inconclusive(current))}
     return [by_iteration[iteration] for iteration in sorted(kept)]
 
@@ -33,6 +35,19 @@ def with_current_reward(lines: Sequence[IterationRecord]) -> Sequence[IterationR
     """The records since the reward, or what else decides its mean, last changed."""
     changed = [at for at, line in enumerate(lines) if line.iteration and line.task != lines[-1].task]
     return lines[changed[-1] + 1 :] if changed else lines
+
+
+def _first_signals(trained: Sequence[IterationRecord]) -> Iterator[int]:
+    """The first iterations with a gradient and with another reward, which show that a run has had an update."""
+    yield from islice((line.iteration for line in trained if line.grad_norm), 1)
+    yield from islice((line.iteration for line in trained if has_other_reward(line, trained[0])), 1)
+
+
+def has_other_reward(line: IterationRecord, first: IterationRecord) -> bool:
+    """Whether a response may have got another reward than the mean of the first iteration."""
+    if line.reward_mean is None or line.reward_std is None or first.reward_mean is None:
+        return True
+    return max(line.reward_std, abs(line.reward_mean - first.reward_mean)) >= _ROUNDING
 
 
 def _by_reward(trained: Sequence[IterationRecord]) -> Iterator[int]:

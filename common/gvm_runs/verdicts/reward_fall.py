@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from statistics import fmean
 
-from gvm_api.iteration import IterationRecord
+from gvm_api.iteration import IterationRecord, Metric
 from gvm_api.spec import JobSpec
 from gvm_api.wording import iteration_span
 from gvm_runs.figures.derived import has_estimated_reward
-from gvm_runs.verdicts.decline import Decline, Point, find_decline, last_good_point, mean_reward
+from gvm_runs.figures.summary import accept_rate
+from gvm_runs.verdicts.decline import LOST, Decline, Point, find_decline, last_good_point, mean_reward
 from gvm_runs.verdicts.relevant import with_current_reward
 from gvm_runs.verdicts.shares import sampled_prompts
 
@@ -30,6 +31,7 @@ _FEWEST_RANDOM_PROMPTS, _MOST_POOLED_ITERATIONS = 16, 3
 """So many random prompts, from up to so many iterations, must be behind the estimates that call a model good."""
 _OTHER_MIXTURE = 0.1
 """Rewards are not compared if this share of the prompts has moved to other sources."""
+_CHANCE = 0.045
 _ASSUMED_PROMPTS = 4
 """For a record that does not say how many it had."""
 
@@ -56,7 +58,7 @@ class TrainingCurve:
     @cached_property
     def fall(self) -> Decline | None:
         """The large fall that holds at the end, unless the choice of prompts or the mixture explains it."""
-        if not self.spec.algorithm.trains_on_reward or (decline := self._decline()) is None:
+        if not self.spec.algorithm.trains_on_reward or (decline := self._decline() or self._end_of_successes()) is None:
             return None
         by_iteration = {line.iteration: line for line in self.lines}
         best, newest = ([by_iteration[point.iteration] for point in stretch] for stretch in decline)
@@ -98,16 +100,26 @@ class TrainingCurve:
         # Noise must not take back an earlier verdict, on which older checkpoints have been deleted.
         return max(_policy_version(line), *(each.last_good_iteration or 0 for each in self.lines[-2:]))
 
-    @property
-    def is_fall_evaluated(self) -> bool:
-        """Whether a model was evaluated while the curve was about as low as at the end of its fall."""
+    @cached_property
+    def evaluated_in_fall(self) -> list[int]:
+        """The iterations that were evaluated while the curve was about as low as at the end of its fall."""
         if self.fall is None:
-            return False
-        low = mean_reward(self.fall.newest) + self.fall.size / 4
-        return bool(self.lines[-1].scores) or any(
-            line.scores and line.iteration > self.fall.best[-1].iteration and point.reward <= low
+            return []
+        low, peak = mean_reward(self.fall.newest) + self.fall.size / 4, self.fall.best[-1].iteration
+        return [
+            line.iteration
             for line, point in zip(self.lines, self.points, strict=True)
-        )
+            if line.scores and line.iteration > peak and (point.reward <= low or line is self.lines[-1])
+        ]
+
+    def score_after_fall(self, before: float, metric: Metric) -> float:
+        """What would be left of a held-out score if the model were the cause of the fall."""
+        assert self.fall is not None
+        zero = min(0.0, *(point.reward for point in self.points))
+        kept = (mean_reward(self.fall.newest) - zero) / (mean_reward(self.fall.best) - zero)
+        if metric == "accuracy":  # a reward with a large constant part keeps more than the accuracy would
+            return before * min(kept, 1 - LOST)
+        return before - self.fall.size if min(zero, before) < 0 else before * kept
 
     def _decline(self) -> Decline | None:
         """An estimate can be steady for long, until a few prompts that were unlikely to be chosen pull it far down.
@@ -124,6 +136,24 @@ class TrainingCurve:
             return decline
         share = self.spec.allocation.exploration
         return find_decline([at._replace(num_prompts=math.ceil(share * at.num_prompts) or 1) for at in self.points])
+
+    def _end_of_successes(self) -> Decline | None:
+        """Successes that were common and have stopped for good. With few prompts, their count says more than a mean.
+
+        For example, if 3 of 18 responses are accepted in the first iteration, it takes nine iterations without any.
+        """
+        end = max((at for at, line in enumerate(self.lines, 1) if line.accept_rate != 0), default=0)
+        before, decline = self.lines[:end], Decline(self.points[:end], self.points[end:])
+        if not all(decline) or decline.size <= 0 or (accept_rate(before) or 0.0) < RARELY_ACCEPTED:
+            return None
+        # Responses to the same prompt are taken to have a correlation of a half.
+        num_successes = sum(
+            (line.accept_rate or 0.0) * 2 * line.num_judged / (1 + line.num_judged / point.num_prompts)
+            for line, point in zip(before, decline.best, strict=True)
+        )
+        share = sum(line.num_judged for line in before) / sum(line.num_judged for line in self.lines)
+        # Each further success begins another test.
+        return decline if num_successes >= 2 and share**num_successes * num_successes**2 < _CHANCE else None
 
     def _last_with_enough_evidence(self, good: Sequence[IterationRecord]) -> IterationRecord:
         """The newest of these records for which enough prompts speak, in it and in the later ones.
