@@ -6,11 +6,11 @@ Any added sentence counts as an instruction, because an example too few does les
 """
 
 import itertools
+import random
 import re
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -38,6 +38,8 @@ _RESPONSE_CHARACTERS = 4000
 """So much of a response is searched. All of 100,000 long ones would take minutes, at every start of a run."""
 _NUM_COMPARED = 200
 """Rows of an evaluation set's file that show which sentences are its instruction."""
+_RECURRING, _FEWEST_RECURRENCES = 0.05, 5
+_MOST_COPIES = 0.05
 
 
 class HeldOutQuestion(NamedTuple):
@@ -46,6 +48,8 @@ class HeldOutQuestion(NamedTuple):
     set_name: str
     number: int
     fingerprint: int
+    answer: str = ""
+    """If the match is a loose one, the answer that must confirm it."""
 
 
 class _Part(NamedTuple):
@@ -53,19 +57,26 @@ class _Part(NamedTuple):
 
     whole: str
     core: str
-    """Without the sentences that most rows of its set begin or end with."""
+    """Without the instructions that it begins or ends with."""
 
 
 class HeldOutQuestions:
-    """The questions of evaluation sets, by the name of each set."""
+    """The questions of evaluation sets, by the name of each set. `is_loose` also allows for `_source_instructions`."""
 
-    def __init__(self, sets: Iterable[tuple[str, Problems]]) -> None:
+    def __init__(self, sets: Iterable[tuple[str, Problems]], *, is_loose: bool = False) -> None:
         self._questions: list[tuple[HeldOutQuestion, list[_Part]]] = []
         for name, problems in sets:
-            common = _common_sentences(replace(problems, chosen=None))
+            shares = _shares_of_sentences(problems)
+            common = {sentence for sentence, share in shares.items() if share > 0.5}
+            loose = common | _source_instructions(shares) if is_loose else common
             for problem in problems:
-                if parts := _parts(problem, common):
-                    self._questions.append((HeldOutQuestion(name, problem.number, problem.fingerprint), parts))
+                question, parts = HeldOutQuestion(name, problem.number, problem.fingerprint), _parts(problem, common)
+                if parts:
+                    self._questions.append((question, parts))
+                # Rows that are put together from a few sentences would match each other.
+                is_unique = any(each not in shares for text in asked_texts(problem) for each in _sentences(text))
+                if is_unique and (shorter := _parts(problem, loose)) not in (parts, []):
+                    self._questions.append((question._replace(answer=_answer_text(problem)), shorter))
         runs = [_runs_of_question(parts) for _, parts in self._questions]
         known, counts = np.unique(np.concatenate([np.empty(0, np.int64), *(h for _, h in runs)]), return_counts=True)
         self._by_anchor: dict[int, dict[int, list[int]]] = defaultdict(dict)
@@ -111,6 +122,24 @@ class HeldOutQuestions:
                 for anchor in anchors.keys() & _runs(words, size):
                     candidates.update(anchors[anchor])
         return candidates
+
+
+def copies_in(training: Problems, questions: HeldOutQuestions) -> Iterator[Problem]:
+    """The problems that ask one of these questions. One that many of them have is a part of their template."""
+    found = [(problem, asked) for problem in training if (asked := _confirmed(problem, questions))]
+    counts = Counter(question for _, asked in found for question in asked)
+    most = max(_MOST_COPIES * len(training.rows.numbers), _FEWEST_RECURRENCES)
+    return (problem for problem, asked in found if any(counts[question] <= most for question in asked))
+
+
+def _confirmed(problem: Problem, questions: HeldOutQuestions) -> set[tuple[str, int]]:
+    asked = questions.in_conversation(problem)
+    own = _answer_text(problem) if asked else ""
+    return {(each.set_name, each.number) for each in asked if each.answer in own or own in each.answer}
+
+
+def _answer_text(problem: Problem) -> str:
+    return _spelled(str(problem.answer))
 
 
 def asked_texts(problem: Problem) -> list[str]:
@@ -220,11 +249,19 @@ def _sentences(text: str) -> list[str]:
     return [_spelled(sentence) for sentence in _SENTENCE_END.split(_normalised(text)) if sentence.strip()]
 
 
-def _common_sentences(problems: Problems) -> set[str]:
-    """The sentences that more than half of the file's first questions have."""
-    questions = {tuple(asked_texts(p)) for p in filter(None, map(problems.at, problems.rows.numbers[:_NUM_COMPARED]))}
+def _shares_of_sentences(problems: Problems) -> dict[str, float]:
+    """For each sentence that recurs in a sample of the file, the share of the questions that have it."""
+    numbers = problems.rows.numbers
+    sample = random.Random(0).sample(numbers, min(len(numbers), _NUM_COMPARED))
+    questions = {tuple(asked_texts(problem)) for problem in filter(None, map(problems.at, sorted(sample)))}
     counts = Counter(sentence for texts in questions for sentence in {s for text in texts for s in _sentences(text)})
-    return {sentence for sentence, count in counts.items() if count > max(len(questions) / 2, 1)}
+    fewest = min(_FEWEST_RECURRENCES, max(len(questions) // 2, 1) + 1)
+    return {sentence: count / len(questions) for sentence, count in counts.items() if count >= fewest}
+
+
+def _source_instructions(shares: Mapping[str, float]) -> set[str]:
+    """The sentences that may be the instruction of one source in a merged file: they recur, and have no number."""
+    return {sentence for sentence, share in shares.items() if share > _RECURRING and not re.search(r"\d", sentence)}
 
 
 def _parts(problem: Problem, common: set[str]) -> list[_Part]:

@@ -13,7 +13,7 @@ from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import counted, quoted
 from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.prompts.evaluation_sets import default_split, evaluated_questions, placeholder_answer, rows_to_hold_out
-from gvm_tasks.prompts.held_out import HeldOutQuestions
+from gvm_tasks.prompts.held_out import HeldOutQuestions, copies_in
 from gvm_tasks.prompts.mixture import largest_draw, shares
 from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.row_images import RowImages
@@ -95,8 +95,9 @@ class JobProblems:
                 )
 
     def _held_out_in_training(self) -> Iterator[SpecProblem]:
-        """Exact copies are left out. Whether these ask the same, only the user can tell."""
-        questions = HeldOutQuestions(self.evaluation.items())
+        """Exact copies are left out, and all of a new run's hold-out. Whether these ask the same, the user can tell."""
+        sets = self.evaluation.items()
+        questions = HeldOutQuestions((name, each) for name, each in sets if not (each.chosen and self.pins.is_new))
         for problems in self.training if questions else ():
             numbers: dict[str, dict[int, int]] = defaultdict(dict)
             for problem in problems:
@@ -152,8 +153,12 @@ def read_problems(
             )
     left_out = evaluated_questions(spec, evaluation.values()) if pins.left_out is None else frozenset(pins.left_out)
     held_out = frozenset(problem.texts for problems in evaluation.values() if problems.chosen for problem in problems)
+    own_choice = ((name, each) for name, each in evaluation.items() if each.chosen and pins.is_new)
+    chosen = HeldOutQuestions(own_choice, is_loose=True)
     for problems in training:
         problems.held_out, problems.left_out = held_out, left_out
+        if chosen:
+            problems.left_out |= {problem.gist for problem in copies_in(problems, chosen)}
     return JobProblems(spec=spec, pins=pins, training=training, evaluation=evaluation, sets=sets, decisions=decisions)
 
 

@@ -1,12 +1,15 @@
 """Held-out questions are recognised inside other texts, and similar ones are not."""
 
+import itertools
 import json
+import random
 from pathlib import Path
 
 import pytest
 from job_cases import job_with
 
 from gvm_api.load import validate_job
+from gvm_api.spec import JobSpec
 from gvm_tasks.prompts import held_out
 from gvm_tasks.prompts.file_checks import check_files
 from gvm_tasks.prompts.held_out import HeldOutQuestions
@@ -152,3 +155,44 @@ def test_training_prompts_get_a_warning():
     (warning,) = check_files(spec)
     assert "training prompts contain 1 question of the evaluation set test" in warning
     assert "train.jsonl: row 2 has that of test.jsonl: row 2" in warning
+
+
+def divided(rows):
+    """The answers of the rows that a default job trains on, and of those that it holds out."""
+    Path("train.jsonl").write_text("".join(json.dumps({"prompt": p, "answer": str(a)}) + "\n" for p, a in rows))
+    spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": "train.jsonl"}})
+    problems = read_problems(spec)
+    return ([each.answer for each in part] for part in (problems.training[0], problems.evaluation["heldout"]))
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_the_default_hold_out_takes_all_copies_out_of_training_and_nothing_else(seed):
+    rng = random.Random(seed)
+    forms = [
+        str,
+        str.upper,
+        lambda q: q[:-1],
+        lambda q: q + STEPS,
+        "Solve this problem.\n{}".format,
+        "{} Be brief.".format,
+    ]
+    size = rng.choice([12, 40, 150, 400])
+    rows = [(form(JARS.format(n)), n) for form in rng.sample(forms, rng.randint(1, 3)) for n in range(size)]
+    rows = rng.sample(rows, len(rows)) if seed % 2 else rows
+    trained, evaluated = divided(rows)
+    assert evaluated
+    assert trained == [str(n) for _, n in rows if str(n) not in evaluated]
+
+
+def test_a_recurring_sentence_that_changes_the_answer_is_no_instruction():
+    rows = [(f"{verb} the result. {JARS.format(n)}", f"{verb}{n}") for verb in ("Halve", "Double") for n in range(100)]
+    assert [len(part) for part in divided(rows)] == [180, 20]
+
+
+def test_puzzles_from_a_few_sentences_are_no_copies_of_each_other():
+    names = itertools.permutations(["Ann", "Bob", "Cem", "Dan", "Eva"], 4)
+    rows = [
+        (f"{a} is a knight. {b} says that {c} lies. {d} is silent. Who is lying?", at)
+        for at, (a, b, c, d) in enumerate(names)
+    ]
+    assert [len(part) for part in divided(rows)] == [108, 12]
