@@ -120,13 +120,13 @@ def confusion(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | 
 
 
 def accepted_wrong_answer(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | None:
-    """A warning if the threshold accepts a wrong answer, although the reward has noticed that it is wrong."""
+    """A proved warning if the threshold accepts an answer that the reward has noticed to be wrong."""
     wrong = max((pair.wrong for pair in pairs if pair.is_told_apart), key=lambda each: each.value, default=None)
     if wrong is None or not part.accepts(wrong.value):
         return None
     reason = f"{part.threshold:g} makes wrong answers count as correct, also in the accuracy: {wrong.text}"
     fix = "set it to the lowest reward of a correct response, or let a part that only judges the answer decide"
-    return Finding("warning", SpecProblem(f"{field}.acceptThreshold", reason, f"{fix} (acceptBy)"))
+    return Finding("warning", SpecProblem(f"{field}.acceptThreshold", reason, f"{fix} (acceptBy)", is_proved=True))
 
 
 def _asked_forms(row: TaskRow) -> Iterator[Form]:

@@ -107,7 +107,7 @@ def _main_fault(plan: RewardPlan, task: Task) -> str:
     fields = {"type": plan.type, "pattern": plan.pattern, "ignore": plan.ignore, "requireOrder": plan.require_order}
     part = RewardSpec.model_validate({name: value for name, value in fields.items() if value}).deciding
     faults = () if task.problems.first_object else misjudged_rows(part, task)
-    return next((reason for rows, reason, _ in faults if 2 * len(rows) > len(task.rows)), "")
+    return next((fault.reason for rows, fault in faults if 2 * len(rows) > len(task.rows)), "")
 
 
 def _with_note(plan: RewardPlan, data: DataPlan) -> RewardPlan:

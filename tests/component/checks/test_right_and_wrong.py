@@ -67,10 +67,11 @@ def test_validate_says_if_no_threshold_separates_them():
     assert "a right answer gets no more than a wrong one" in validate()
 
 
-def test_validate_names_a_threshold_that_accepts_a_wrong_answer():
+def test_validate_refuses_a_threshold_that_accepts_a_wrong_answer():
     init(THINK, "with_form")
     said = validate("acceptThreshold=1")
     assert ("1 makes wrong answers count as correct" in said, "1.5" in said) == (True, False)
+    assert CliRunner().invoke(app, ["validate", "job.yaml", "--set=reward.acceptThreshold=1"]).exit_code == 2
 
 
 def test_a_bonus_for_the_form_makes_no_wrong_answer_correct():

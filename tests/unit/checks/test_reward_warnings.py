@@ -1,9 +1,11 @@
 """`gvm validate` warns if a built-in reward rejects a row's own answer, or accepts a copy of its question."""
 
 import json
+import random
 
 import pytest
 
+from gvm_api.errors import refusals
 from gvm_api.spec import JobSpec
 from gvm_checks.dry_run.task import Task
 from gvm_checks.dry_run.task.answers import reward_warnings
@@ -116,3 +118,38 @@ def test_a_new_job_must_say_how_to_read_many_lists(tmp_path, reward, answer, num
     found = list(unstated_parts(Task(read_problems(spec).training[0]), [spec.reward.deciding], is_new=is_new))
     assert [str if isinstance(each, str) else ValueError for each in found] == kinds
     assert all("reward.requireOrder" in str(each) for each in found)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_reward_that_is_proved_to_pay_for_copying_is_refused_until_it_is_right(tmp_path, seed):
+    rng = random.Random(seed)
+    size = rng.choice([20, 60, 200])
+    num_odd = rng.randint(2, size // 5)
+
+    def refused(reward, odd_row, num_odd):
+        rows = [(f"Ann has {at} pens and buys 7. How many has she?", at + 7) for at in range(size - num_odd)]
+        rows = rng.sample(rows + [odd_row(at) for at in range(2, 2 + num_odd)], size)
+        (file := tmp_path / "rows.jsonl").write_text(
+            "\n".join(json.dumps({"prompt": q, "answer": str(a)}) for q, a in rows)
+        )
+        spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": str(file)}, "reward": reward})
+        return [
+            each.fix for each in refusals(reward_warnings(spec.reward.deciding, Task(read_problems(spec).training[0])))
+        ]
+
+    def sorting(at):
+        return f"Sort: {at + 9}, {at}, {at + 4}", f"{at}, {at + 4}, {at + 9}"
+
+    def roots(at):
+        return f"Which numbers are 3 away from {at + 3}?", f"{at}, {at + 6}"
+
+    def factoring(at):
+        return f"Factor $x^2+{at}x$.", f"x(x+{at})"
+
+    (fix,) = refused(MATH, sorting, num_odd)
+    assert "requireOrder to true" in fix
+    assert refused(MATH, factoring, size // 5)
+    assert not refused(MATH, factoring, 1)
+    assert not refused(MATH, roots, num_odd)
+    assert not any(refused(MATH | {"requireOrder": stated}, sorting, num_odd) for stated in (True, False))
+    assert not refused({"type": "exact"}, lambda at: (f"Line {at} is fine.",) * 2, size // 5)

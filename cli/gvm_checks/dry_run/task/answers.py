@@ -20,6 +20,7 @@ from gvm_tasks.rewards.regex import PLACEHOLDER
 from gvm_tasks.rewards.worker import build_reward
 
 USUAL_FORMS = (BARE, BOX, HASHES, Form("<answer>", "</answer>"), Form("Answer: "))
+_FIELD = "spec.reward"
 _FEWEST_ROWS = 10
 _CAPTURING_GROUP = re.compile(r"(?<!\\)\((?!\?[^P])(?:\\.|[^()\\]|\((?:\\.|[^()\\])*\))*\)")
 
@@ -30,30 +31,31 @@ def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         return
     if len(rows := [row for row in task.rows if row.final and row.kind == "open"]) > CHANCE * len(task.rows):
         reason = f"a correct response may differ from the answer {task.where(rows)} ({quoted(rows[0].final, 60)})"
-        yield SpecProblem("spec.reward", reason, "unless it must equal that text, use a reward of your own")
+        yield SpecProblem(_FIELD, reason, "unless it must equal that text, use a reward of your own")
     if len(task.rows) >= _FEWEST_ROWS and len(finals := {row.final for row in task.rows}) == 1:
         reason = f"all {len(task.rows)} rows tried have the answer {quoted(finals.pop(), 60)}"
         yield SpecProblem(f"{task.problems.field_name}.answerField", reason, "check the column")
-    yield from (SpecProblem("spec.reward", reason, fix) for _, reason, fix in misjudged_rows(part, task))
+    yield from (problem for _, problem in misjudged_rows(part, task))
 
 
-def misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], str, str]]:
-    """Each fault of a built-in reward: its rows, the reason and the fix."""
+def misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], SpecProblem]]:
+    """Each fault of a built-in reward, with its rows."""
     rows, reward, forms = _judgeable_rows(part, task.rows), build_reward(part), accepted_forms(part)
     name = part.type + (f" with the pattern {quoted(part.pattern, 80)}" if part.pattern else "")
     if part.type == "math" and are_padded_digits([row.final for row in rows]):
-        yield rows, "math ignores the leading zeros of the answers", "use type exact"
+        yield rows, SpecProblem(_FIELD, "math ignores the leading zeros of the answers", "use type exact")
     words = [row for row in rows if row.kind == "plain" and row.final == references(row.problem.answer)[0]]
     if part.type == "math" and 2 * len(words) > len(rows):
         reason = f"type math is for numbers and formulas, but most answers in {task.problems.rows.source} are not"
-        yield words, f"{reason}, such as {words[0].final[:40]!r}", "use type exact, or a function of your own"
+        fix = "use type exact, or a function of your own"
+        yield words, SpecProblem(_FIELD, f"{reason}, such as {words[0].final[:40]!r}", fix)
     tried = [row for row in rows if forms or _matches(part, references(row.problem.answer)[0])]
     rejected = [row for row in tried if not any(reward(t, row.problem.answer) for t in _solutions(row, part, forms))]
     if rejected:
         answer = quoted(rejected[0].problem.answer, 60)
         reason = f"{name} rejects the row's own answer {task.where(rejected)} ({answer})"
         fix = f"keep only the final answer in the column {task.problems.data.answer_field!r}"
-        yield rejected, reason, f"{fix}, or change the reward's pattern or type"
+        yield rejected, SpecProblem(_FIELD, reason, f"{fix}, or change the reward's pattern or type")
     asking = [row for row in rows if row.form and not _is_in_pattern(row.form, part) and row not in rejected]
     obeying = [row for row in asking if not reward(right_response(row, part), row.problem.answer)]
     if len(obeying) > CHANCE * len(rows):
@@ -61,13 +63,36 @@ def misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow]
         pattern = pattern_for([row.form or (BOX if part.type == "math" else BARE) for row in rows])
         fix = f"set its pattern to '{pattern}'" if pattern else "remove its pattern"
         fix = "change the pattern or the prompt" if part.type == "regex" else fix
-        yield obeying, f"{reason} ({quoted(right_response(obeying[0], part), 80)})", fix
-    copies = [(row, t) for row in rows for t in copies_of_question(row, part, forms) if reward(t, row.problem.answer)]
+        yield obeying, SpecProblem(_FIELD, f"{reason} ({quoted(right_response(obeying[0], part), 80)})", fix)
+    yield from _paid_copies(part, name, task, rows)
+
+
+def _paid_copies(
+    part: RewardPart, name: str, task: Task, rows: Sequence[TaskRow]
+) -> Iterator[tuple[list[TaskRow], SpecProblem]]:
+    """The rows in which a copy of the question is accepted. A new run is refused if that is more than chance."""
+    reward, forms = build_reward(part), accepted_forms(part)
+    copies = [
+        (row, text)
+        for row in rows
+        for text in copies_of_question(row, part, forms)
+        if reward(text, row.problem.answer) and row.text.strip() != row.final  # a correction may change nothing
+    ]
     copied = list({row.problem.number: row for row, _ in copies}.values())
-    if len(copied) > (CHANCE * len(rows) if part.pattern else 0):
-        reason = f"{name} accepts a copy of the question {task.where(copied)} ({quoted(copies[0][1], 60)})"
-        fix = "use a reward of your own, or type exact with a pattern for a marked answer, or remove such rows"
-        yield copied, f"{reason}, so the model can learn to repeat it", fix
+    misordered = set[int]()
+    if part.type in ("math", "exact") and not part.require_order:
+        in_order = build_reward(part.model_copy(update={"require_order": True}))
+        misordered = {row.problem.number for row, text in copies if not in_order(text, row.problem.answer)}
+    may_be_any_order = part.require_order is False or part.needs_all_parts
+    needs_order = len(misordered) > 1 and not may_be_any_order
+    if not needs_order and len(copied) <= (CHANCE * len(rows) if part.pattern else 0):
+        return
+    reason = f"{name} accepts a copy of the question {task.where(copied)} ({quoted(copies[0][1], 60)})"
+    fix = "use a reward of your own, or type exact with a pattern for a marked answer, or remove such rows"
+    if misordered:
+        fix = "set spec.reward.requireOrder to true, or to false if the answer's parts may have any order"
+    is_proved = needs_order or len(copied) - len(misordered) > max(CHANCE * len(rows), 1)
+    yield copied, SpecProblem(_FIELD, f"{reason}, so the model can learn to repeat it", fix, is_proved=is_proved)
 
 
 def _judgeable_rows(part: RewardPart, rows: Sequence[TaskRow]) -> list[TaskRow]:
