@@ -225,14 +225,14 @@ class TrainingLoop:
     async def _start(self, state: RunState) -> None:
         """Give the servers the policy, finish `sft`, and evaluate if the run is new or was stopped doing so."""
         of_data = remarks(self.training, self.evaluator.held_out)
-        if not (state.iteration or state.sft) and (faults := refusals(of_data)):
-            raise InvalidInputError.wrapping(faults[0])
         sft = None if state.iteration or (state.sft and state.sft.is_finished) else self.sft
+        of_examples = sft.examples.warnings if sft else ()
+        if not (state.iteration or state.sft) and (faults := refusals([*of_data, *of_examples])):
+            raise InvalidInputError.wrapping(faults[0])
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
             await self.sync(state, version=VERSION_BEFORE_SFT if sft else None)
-        warnings = [*self.warnings, *self.policy_sync.warnings, *(sft.examples.warnings if sft else ())]
-        self.reporter.running([*warnings, *of_data])
+        self.reporter.running([*self.warnings, *self.policy_sync.warnings, *of_examples, *of_data])
         if sft is not None:
             await sft.run(state, self.evaluator, self.checkpointer)
             self.policy_sync.forget_served()

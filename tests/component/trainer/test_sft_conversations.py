@@ -12,6 +12,7 @@ import yaml
 from safetensors.numpy import save_file
 from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with
 
+from gvm_api.errors import refusals
 from gvm_tasks.prompts.loading import load_prompts
 from gvm_trainer.sft.end_token import end_token_warnings
 from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
@@ -315,7 +316,7 @@ def test_any_change_of_an_example_is_refused_and_named(tmp_path, changes, is_in_
 
 
 @pytest.mark.parametrize(("alike", "lora", "warns"), [("a", {}, True), ("a", None, False), ("<eos>", {}, False)])
-def test_an_end_token_that_an_adapter_cannot_single_out_is_reported(alike, lora, warns):
+def test_an_end_token_that_an_adapter_cannot_single_out_is_refused(alike, lora, warns):
     _, tokenizer = loaded([{"prompt": "q", "response": "7"}], {"spec/model/lora": lora}, chat())
     end, other = tokenizer.tokenizer.convert_tokens_to_ids(["<turn>", alike])
     weight = np.random.default_rng(0).normal(size=(300, 32)).astype(np.float32)
@@ -324,7 +325,7 @@ def test_an_end_token_that_an_adapter_cannot_single_out_is_reported(alike, lora,
     weight[other] = 1.01 * weight[end]
     tensors = {"lm_head.weight": torch.from_numpy(weight).bfloat16(), "model.embed_tokens.weight": torch.eye(300)}
     safetensors.torch.save_file(tensors, "model.safetensors")
-    warnings = end_token_warnings(tokenizer, ".")
+    warnings = refusals(end_token_warnings(tokenizer, "."))
     assert ["<turn>, which the model's output layer cannot tell from 1 other" in text for text in warnings] == (
         [True] if warns else []
     )

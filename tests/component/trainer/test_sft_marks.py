@@ -1,8 +1,12 @@
 """`sft` honours or names the marks on rows and on parts of messages, and reads every part's text."""
 
+import random
+
 import pandas as pd
 import pytest
 from worked_examples import chat, examples_of, said, spelled, write
+
+from gvm_trainer.sft.rows import NUMBER
 
 THINKING = chat("{% if m.reasoning_content %}<think>{{ m.reasoning_content }}</think>{% endif %}{{ m.content }}")
 Q = said("user", "q")
@@ -44,6 +48,10 @@ def value(kind, words):
         ("Label", ["FALSE", "TRUE", ""], "Label: false"),
         ("label", ["false", "true", "n/a"], "label: false"),
         ("kto_tag", [False, True, True], "kto_tag: false"),
+        ("is_correct", [False, True, None], "is_correct: false"),
+        ("Tests Passed", ["no", "yes", "yes"], "Tests Passed: no"),
+        ("reward", [0.0, 0.7, 1], "reward: 0"),
+        ("reward", [-1, 1, 1], "reward < 0"),
         ("weight", [0, 0.5, None], "weight: 0"),
         ("Sample Weight", ["0,00E+00", "5,00E-01", "1"], "Sample Weight: 0"),
     ],
@@ -56,19 +64,22 @@ def test_a_row_that_its_format_marks_as_bad_is_left_out(suffix, column, values, 
     assert ["is not 1" in other for other in about_halves] == [True] * column.casefold().endswith("weight")
 
 
-@pytest.mark.parametrize(
-    ("column", "values", "mark"),
-    [
-        ("is_correct", [False, True, False], "is_correct: false"),
-        ("reward", [0.0, 0.7, 0], "reward: 0"),
-        ("reward", [-1, 1, -0.5], "reward < 0"),
-    ],
-)
-def test_any_other_verdict_is_named_and_counted(column, values, mark):
-    examples = saved_as("jsonl", marked(column, values))
+@pytest.mark.parametrize("seed", range(6))
+def test_exactly_the_rows_that_are_marked_as_wrong_are_left_out(seed):
+    rng = random.Random(seed)
+    column, no, yes = rng.choice([("correct", False, True), ("verified", 0, 1), ("reward", -1, 1.0)])
+    verdicts = [True, True, False, *(rng.random() < 0.6 for _ in range(rng.randint(0, 12)))]
+    rows = marked(column, [yes if each else no for each in verdicts], [f"r{at}" for at in range(len(verdicts))])
+    examples = saved_as(rng.choice(["jsonl", "csv", "parquet"]), rows)
+    assert sorted(examples.rows.places[:, NUMBER]) == [at for at, each in enumerate(verdicts, 1) if each]
+    assert f"spec.sft: {verdicts.count(False)} example" in examples.warnings[0]
+
+
+def test_a_reward_models_negative_scores_are_named_and_counted():
+    examples = saved_as("jsonl", marked("reward", [-1, 1, -0.5]))
     (warning,) = examples.warnings
     assert len(examples.used) == 3
-    assert f"2 examples learned in spite of the mark {mark} (saved.jsonl: row 1, row 3)" in warning
+    assert "2 examples learned in spite of the mark reward < 0 (saved.jsonl: row 1, row 3)" in warning
 
 
 @pytest.mark.parametrize("column", ["weight", "sample_weight", "loss_scale"])
@@ -88,6 +99,7 @@ def test_a_weight_that_would_scale_a_row_is_named_and_counted(column):
         marked("label", ["geography", "history", ""]),
         marked("label", [False, True, False], ["No, it is not.", "Yes.", "False"]),
         marked("label", [0, 1, 0], ["negative", "positive", "negative"]),
+        marked("is_correct", [False, True, False], ["It is incorrect.", "Correct.", "No, it adds twice."]),
         marked("score", [0, 7, 3]),
         marked("functions", [[{"name": "f", "body": "pass"}]] * 3),
         marked("difficulty", [0, 1, 0]),

@@ -86,7 +86,7 @@ class Columns:
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
         self._tools = RowTools(spec, source, untaken)
-        self._marks = RowMarks(self._rows, untaken if column else (), self._some_responses)
+        self.marks = RowMarks(self._rows, untaken if column else (), self._some_responses)
 
     @property
     def schema_columns(self) -> Sequence[str]:
@@ -109,7 +109,7 @@ class Columns:
         """
         cells = self._rows.rows[number - 1]
         question, turns, is_text = self._conversation(number)
-        self._marks.check(cells)
+        self.marks.check(cells)
         if self._sft.reasoning_field and (reasoning := self._text(number, self._sft.reasoning_field)):
             turns, is_text = _with_reasoning(turns, reasoning), False
         if not all(
@@ -139,7 +139,7 @@ class Columns:
         for key in sorted({key for turn in row.turns for key in turn.unknown_switches}):
             yield f"with the unknown key {key!r} in a learned message", "to leave a message out, give it weight: 0"
         cells = self._rows.rows[row.problem.number - 1]
-        yield from self._marks.remarks(cells)
+        yield from self.marks.remarks(cells)
         yield from self._tools.remarks(row.problem, row.turns)
         for name, fix in self._overlooked.items():
             if isinstance(cell := cells.get(name), str | list) and not is_empty(cell) and not _is_part_of(cell, row):

@@ -27,7 +27,7 @@ _ROWS_AT_ONCE = 2048
 
 
 def end_token_warnings(examples: ExampleTokenizer, weights: str) -> list[str]:
-    """A warning if the job trains an adapter that cannot end a response. `weights` is the base model's folder."""
+    """A proved warning if the job's adapter cannot learn to end a response. `weights` is the base model's folder."""
     if examples.spec.model.lora is None or (layer := _output_layer(Path(weights))) is None:
         return []
     template = examples.renderers[0].template
@@ -44,7 +44,7 @@ def end_token_warnings(examples: ExampleTokenizer, weights: str) -> list[str]:
         f"examples end with {template.spell(end)}, which the model's output layer cannot tell from "
         f"{counted(num_alike, 'other token')}. An adapter does not change that layer, so responses would not end"
     )
-    return [SpecProblem("spec.model.lora", reason, fix)]
+    return [SpecProblem("spec.model.lora", reason, fix, is_proved=True)]
 
 
 def _num_alike(layer: NDArray[np.generic], token: int, *, ignored: Collection[int]) -> int:

@@ -49,24 +49,41 @@ class RowMarks:
         self._weights = [name for name in columns if _key(name) in _WEIGHTS]
         self._binding = [name for name in columns if name in self._weights or _is_kto(rows, name, responses)]
         """The columns whose meaning a format defines."""
-        self._verdicts = [name for name in columns if _VERDICT.fullmatch(_key(name))]
+        verdicts = [name for name in columns if _VERDICT.fullmatch(_key(name))]
+        self._scores = [name for name in verdicts if _is_unbounded(rows, name)]
+        self._verdicts = [name for name in verdicts if name not in self._scores and not _is_said(rows, name, responses)]
 
     def check(self, cells: Row) -> None:
         """Raise UnusableError if the row is marked as not to be learned."""
-        for name in self._binding:
-            if mark := _bad_mark(name, cells):
-                raise UnusableError(f"because of the mark {mark}", "if that column means something else, rename it")
+        if error := _refusal(self._binding, cells):
+            raise error
+
+    def wrong(self, cells: Row) -> UnusableError | None:
+        """Why the row is left out, if a verdict such as `is_correct: false` says that its response is wrong."""
+        return _refusal(self._verdicts, cells)
 
     def remarks(self, cells: Row) -> Iterator[Remark]:
-        """The marks that have no effect. `is_correct`, for example, may be about a solution in the question."""
+        """The marks that have no effect. A reward model's score below 0 need not be a bad one."""
         for name in self._weights:
             if _word(cells.get(name)) not in ("", *_YES):
                 fix = "repeat the rows that should count more"
                 yield f"learned like all others, although their {name} is not 1", fix
-        for name in self._verdicts:
+        for name in self._scores:
             if mark := _bad_mark(name, cells):
                 fix = "if their responses are bad, remove these rows, or give them weight: 0"
                 yield f"learned in spite of the mark {mark}", fix
+
+
+def _refusal(columns: Collection[str], cells: Row) -> UnusableError | None:
+    mark = next(filter(None, (_bad_mark(name, cells) for name in columns)), "")
+    fix = "if that column means something else, rename it"
+    return UnusableError(f"because of the mark {mark}", fix) if mark else None
+
+
+def _is_unbounded(rows: Rows, column: str) -> bool:
+    """Whether it has other negative numbers than −1, and so no value that stands for wrong."""
+    words = (_word(row.get(column)) for row in itertools.islice(rows.rows, _NUM_SEARCHED))
+    return any(re.match(r"-\d", word) and word != "-1" for word in words)
 
 
 def _is_kto(rows: Rows, column: str, responses: Callable[[], Mapping[int, str]]) -> bool:
@@ -75,14 +92,21 @@ def _is_kto(rows: Rows, column: str, responses: Callable[[], Mapping[int, str]])
         return _key(column) == "kto_tag"
     if not any(_word(row.get(column)) in ("true", "false") for row in itertools.islice(rows.rows, _NUM_SEARCHED)):
         return False
+    return not _is_said(rows, column, responses)
+
+
+def _is_said(rows: Rows, column: str, responses: Callable[[], Mapping[int, str]]) -> bool:
+    """Whether the responses repeat the column, which then judges something in the question."""
     pairs = [(_word(rows.rows[number - 1].get(column)), text) for number, text in responses().items()]
-    return len({label for label, _ in pairs}) < 2 or not all(itertools.starmap(_says, pairs))
+    return len({label for label, _ in pairs}) > 1 and all(itertools.starmap(_says, pairs))
 
 
 def _says(label: str, response: str) -> bool:
     """Whether the response begins or ends with what the label says."""
     words = re.findall(r"\w+", response.casefold())
-    said = ("true", "yes") if label in _YES else ("false", "no") if label in _NO else ()
+    said = (
+        ("true", "yes", "correct") if label in _YES else ("false", "no", "incorrect", "wrong") if label in _NO else ()
+    )
     return any(word in said for word in (*words[:1], *words[-1:]))
 
 

@@ -134,6 +134,10 @@ def worked_rows(
                 if has_own_rows or row.problem.texts not in training[source].held_out:  # holdOut needs no warning
                     faults.leave_out(row.where, UnusableError(_HELD_OUT))
                 continue
+            # A run that has begun must find its examples again, whatever their verdicts are now.
+            if pins.is_new and (wrong := columns[source].marks.wrong(problems.rows.rows[number - 1])):
+                faults.leave_out(row.where, wrong)
+                continue
             places.extend(place)
             for remark in (*columns[source].remarks(row), *_damage(row)):
                 faults.add(row.where, *remark)
