@@ -124,7 +124,7 @@ def _low_end(score: EvaluationScore, metric: Metric) -> float:
 def _standard_errors(higher: EvaluationScore, lower: EvaluationScore, metric: Metric) -> list[float]:
     """From the halves of the intervals that face each other. On few prompts they are far longer than the other two."""
     above, below = _estimate(higher, metric), _estimate(lower, metric)
-    margins = [above and above.value - above.low, below and below.high - below.value]
+    margins = [above.value - above.low if above else None, below.high - below.value if below else None]
     return [margin / 1.96 for margin in margins if margin is not None]
 
 
