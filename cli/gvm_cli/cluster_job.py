@@ -3,15 +3,16 @@
 import logging
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
-from dataclasses import dataclass, field
+from contextlib import AbstractContextManager, closing, contextmanager
+from dataclasses import dataclass, field, replace
 from typing import Self
 
 from gvm_api import names
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.spec import KIND, GVMTrainingJob
+from gvm_cli.cluster_choice import ClusterChoice
 from gvm_operator.children.labels import ATTEMPT_LABEL, JOB_LABEL, ROLE_LABEL
-from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
+from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
 
 _RANK_ANNOTATION = "batch.kubernetes.io/job-completion-index"
 _UNKNOWN = re.compile(r'unknown field "(spec\.[^"]+)"|(spec\.\S+): Unsupported value: "([^"]*)"')
@@ -28,13 +29,15 @@ class ClusterJob:
     namespace: str
     created_version: str = field(default="", compare=False)
     """The resource version with which `create` made the job. A watch from there on misses nothing."""
+    choice: ClusterChoice = field(default_factory=ClusterChoice.current, compare=False, repr=False)
 
     @classmethod
     def named(cls, name: str, namespace: str | None = None) -> Self:
         """The job in `namespace`, by default that of the kubeconfig's context."""
         names.check_job_name(name)
-        with connection(namespace) as (_, chosen):
-            return cls(name, chosen)
+        choice = ClusterChoice.current()
+        with connection(namespace, choice) as (_, chosen):
+            return cls(name, chosen, choice=choice)
 
     @classmethod
     def create(cls, job: GVMTrainingJob, namespace: str | None = None) -> Self:
@@ -44,17 +47,17 @@ class ClusterJob:
         manifest["metadata"]["namespace"] = target.namespace
         if job.metadata.is_generated:
             del manifest["metadata"]["name"]
-        with connection(target.namespace) as (cluster, _):
+        with target._connection() as (cluster, _):
             created = create_job(cluster, manifest)
-        return cls(created["metadata"]["name"], target.namespace, created["metadata"]["resourceVersion"])
+        return replace(target, name=created["metadata"]["name"], created_version=created["metadata"]["resourceVersion"])
 
     def read(self) -> Manifest:
         """The job with its status."""
-        with connection(self.namespace) as (cluster, _):
+        with self._connection() as (cluster, _):
             return cluster.get(KIND, self.namespace, self.name)
 
     def poll(self) -> Manifest | None:
-        """The job with its status, or None if the API server is down or overloaded, which a long wait must survive."""
+        """The job with its status, or None if the API server or a plug-in is down, which a long wait must survive."""
         try:
             return self.read()
         except ClusterError as error:
@@ -64,22 +67,22 @@ class ClusterJob:
 
     def watch(self, version: str, seconds: int) -> Iterator[Manifest]:
         """See `Cluster.watch`."""
-        with connection(self.namespace) as (cluster, _):
+        with self._connection() as (cluster, _):
             yield from cluster.watch(KIND, self.namespace, self.name, version=version, seconds=seconds)
 
     def has_claim(self) -> bool:
         """Whether the claim with its run directory exists, as a retained one does after the job was deleted."""
-        with connection(self.namespace) as (cluster, _):
+        with self._connection() as (cluster, _):
             return _has_claim(cluster, self.name, self.namespace)
 
     def suspend(self) -> None:
         """Stop the job's pods, and keep its checkpoints."""
-        with connection(self.namespace) as (cluster, _):
+        with self._connection() as (cluster, _):
             cluster.patch(KIND, self.namespace, self.name, {"spec": {"suspend": True}})
 
     def delete(self) -> None:
         """Delete the job and its pods."""
-        with connection(self.namespace) as (cluster, _):
+        with self._connection() as (cluster, _):
             cluster.delete(KIND, self.namespace, self.name)
 
     def learner_log(self) -> str:
@@ -88,9 +91,12 @@ class ClusterJob:
         When one pod fails, Kubernetes deletes those that still run, so the cause may not be in the log of rank 0.
         """
         learners = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER}"
-        with connection(self.namespace) as (cluster, _):
+        with self._connection() as (cluster, _):
             pods = _last_attempt(cluster.list("Pod", learners).items)
             return "\n".join(filter(None, (_log_of(cluster, self.namespace, pod) for pod in pods)))
+
+    def _connection(self) -> AbstractContextManager[tuple[Cluster, str]]:
+        return connection(self.namespace, self.choice)
 
 
 def _last_attempt(pods: Sequence[Manifest]) -> list[Manifest]:
@@ -170,13 +176,15 @@ def _has_claim(cluster: Cluster, name: str, namespace: str) -> bool:
 
 
 @contextmanager
-def connection(namespace: str | None, *, everywhere: bool = False) -> Iterator[tuple[Cluster, str]]:
+def connection(
+    namespace: str | None, choice: ClusterChoice | None = None, *, everywhere: bool = False
+) -> Iterator[tuple[Cluster, str]]:
     """The cluster, and the namespace whose objects it lists: by default that of the kubeconfig's context.
 
-    It connects anew each time, because a job may outlast a token. With `everywhere`, the namespace is empty.
+    Without a `choice`, it is that of the current command. With `everywhere`, the namespace is empty.
     """
     logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
-    api, default = connect_as_user()
-    chosen = "" if everywhere else namespace or default
+    api = (choice or ClusterChoice.current()).connection
+    chosen = "" if everywhere else namespace or api.context.namespace
     with closing(api):
         yield Cluster(api, namespaces=[chosen]), chosen

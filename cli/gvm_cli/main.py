@@ -17,6 +17,8 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from gvm_cli.cluster_choice import ClusterChoice
+
 ERRORS_FILE = "GVM_ERRORS_FILE"
 """The variable through which the Python client asks for field, reason and fix of each problem, as JSON in a file."""
 
@@ -91,7 +93,8 @@ class _Commands(TyperGroup):
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Invalid jobs print one line per problem and exit with 2, unusable files one and 1."""
         try:
-            return super().invoke(ctx)
+            with ClusterChoice().kept():
+                return super().invoke(ctx)
         except ValueError as error:
             from gvm_api.errors import InvalidJobError  # only errors need it
 

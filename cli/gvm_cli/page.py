@@ -124,11 +124,11 @@ class _Forwarder:
     def _forward(self, token: str) -> None:
         """Run kubectl once. It only notices that its pod is gone when a browser connects, so the job is checked too."""
         service = f"service/{names.child(self.name, names.ALLOCATOR)}"
-        command = self.session.kubectl("port-forward", "--pod-running-timeout=5s", service, f"{self.port}:8000")
+        command = ("port-forward", "--pod-running-timeout=5s", service, f"{self.port}:8000")
         before, deadline = self.num_connections, time.monotonic() + _WAIT_SECONDS
         self.last_output = "kubectl does not answer"
-        with subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, preexec_fn=end_with_this_process()
+        with self.session.kubectl(
+            *command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, preexec_fn=end_with_this_process()
         ) as process:
             reader = threading.Thread(target=self._read, args=(process.stdout, token), daemon=True)
             try:

@@ -23,7 +23,7 @@ _NEED_THE_USER = (*claims.REASONS, *source_models.DEAD_ENDS)
 
 
 class JobInCluster(Job):
-    """A GVMTrainingJob."""
+    """A GVMTrainingJob. It stays with the context in which it was created or found."""
 
     def __init__(self, resource: ClusterJob) -> None:
         self._resource, self.name, self.namespace = resource, resource.name, resource.namespace
@@ -94,17 +94,21 @@ class JobInCluster(Job):
             sys.stderr.write(f"job {self.name} is waiting: {printable(status.message)}\n")
         return status, has_ended
 
+    def _files(self) -> JobFiles:
+        with self._resource.choice.kept():
+            return JobFiles(self.name, namespace=self.namespace)
+
     def _phase(self) -> str:
-        with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
+        with _as_job_error(), self._files() as files:
             return "it was deleted" if files.is_deleted else f"its phase is {files.status.phase}"
 
     @contextmanager
     def _models(self) -> Iterator[RunModels | None]:
-        with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files, files.models() as models:
+        with _as_job_error(), self._files() as files, files.models() as models:
             yield models
 
     def _copy(self, path: str, folder: Path, on_progress: Callable[[int, int], None] | None = None, /) -> None:
-        with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
+        with _as_job_error(), self._files() as files:
             if files.has_started:
                 files.download(folder, [path], on_progress)
 

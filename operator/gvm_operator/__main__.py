@@ -7,10 +7,13 @@ import sys
 import threading
 
 import kopf
+from kubernetes.client.rest import is_socks_proxy_url
 from prometheus_client import start_http_server
 
 from gvm_operator.children.tokens import read_key
 from gvm_operator.clients import cluster
+from gvm_operator.clients.connection import Connection
+from gvm_operator.clients.login import PluginError
 from gvm_operator.clients.progress import ProgressReader
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.own_namespace import Credentials
@@ -34,7 +37,8 @@ def main() -> None:
         settings, defaults_problem = read_settings_to_serve()
         key = read_key(settings.token_key_file)
         api = cluster.connect()
-    except ValueError as error:
+        _check_login(api)
+    except (ValueError, PluginError) as error:
         print(f"gvm-operator: {error}", file=sys.stderr)
         raise SystemExit(2) from error
     _log(settings)
@@ -67,13 +71,25 @@ def main() -> None:
         progress_seconds=settings.progress_seconds,
     )
     kopf.run(
-        registry=handlers.registry(controller, serves_queues=settings.kueue, on_stop=_exit_soon),
+        registry=handlers.registry(controller, api, serves_queues=settings.kueue, on_stop=_exit_soon),
         settings=handlers.settings(),
         standalone=True,
         clusterwide=not settings.watch_namespaces,
         namespaces=jobs.readable_namespaces() if settings.watch_namespaces else (),  # kopf ends if it may not read one
         liveness_endpoint=f"http://0.0.0.0:{settings.health_port}/healthz",
     )
+
+
+def _check_login(api: Connection) -> None:
+    configuration = api.login().configuration
+    if is_socks_proxy_url(configuration.proxy):
+        raise ValueError(
+            "the operator's watches cannot pass a SOCKS proxy; use an HTTP proxy, or run it in the cluster"
+        )
+    if not configuration.verify_ssl:
+        logging.getLogger(__name__).warning(
+            "certificates of %s are not verified (insecure-skip-tls-verify)", configuration.host
+        )
 
 
 def _exit_soon() -> None:

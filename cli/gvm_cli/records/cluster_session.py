@@ -3,17 +3,19 @@
 Objects go through the operator's client. kubectl is only needed to run a program in a pod, and to forward a port.
 """
 
+import os
 import re
 import secrets
 import shutil
 import signal
+import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import typer
 
@@ -22,6 +24,7 @@ from gvm_api.base import Manifest as Manifest
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND
+from gvm_cli.cluster_choice import ClusterChoice
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_operator.decision import claims
 from gvm_operator.decision.observed import end_of, is_active, runs
@@ -59,7 +62,7 @@ class ClusterSession:
     """
 
     def __init__(self, namespace: str | None = None) -> None:
-        self._namespace = namespace
+        self._namespace, self._choice = namespace, ClusterChoice.current()
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
@@ -70,9 +73,15 @@ class ClusterSession:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
-    def kubectl(self, *arguments: str) -> list[str]:
-        """The command line of kubectl with these arguments."""
-        return ["kubectl", *([f"--namespace={self._namespace}"] if self._namespace else []), *arguments]
+    def kubectl(self, *arguments: str, **options: Any) -> subprocess.Popen[Any]:
+        """Start kubectl in the same context and namespace. `options` are those of `Popen`."""
+        with self._connection() as (_, namespace):
+            context = self._choice.connection.context
+            if context.files:
+                context.read()  # which refuses a context that now names another server
+        scope = [f"--namespace={namespace}", *([f"--context={context.name}"] if context.name else [])]
+        files = os.pathsep.join(map(str, context.files)) or os.devnull
+        return subprocess.Popen(["kubectl", *scope, *arguments], env=os.environ | {"KUBECONFIG": files}, **options)
 
     def get(self, kind: str, name: str) -> Manifest | None:
         """An object, or None if it does not exist."""
@@ -102,7 +111,7 @@ class ClusterSession:
         from gvm_operator.clients.cluster import ClusterError
 
         try:
-            with connection(self._namespace) as connected:
+            with connection(self._namespace, self._choice) as connected:
                 yield connected
         except ClusterError as error:
             raise ClusterFilesError(NO_OPERATOR if error.is_unknown_kind else one_line(str(error), 1000)) from error

@@ -80,10 +80,10 @@ def running(
 ) -> Iterator[PodProgram]:
     """Run the module during the block, in an allocator's pod or in one that was made from its template."""
     program = ["python", "-c", inspect.getsource(module) + _WAIT_FOR_CALLER, *arguments]
-    command = session.kubectl("exec", pod, "--container", names.ALLOCATOR, "--stdin", "--", *program)
+    command = ("exec", pod, "--container", names.ALLOCATOR, "--stdin", "--", *program)
     with (
         tempfile.TemporaryFile() as errors,
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as process,
+        session.kubectl(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as process,
     ):
         try:
             yield PodProgram(process, errors, silence_seconds, on_read)

@@ -106,6 +106,8 @@ def _explain_error(error: ClusterError) -> str:
         return "access denied: the credentials in the kubeconfig are invalid or have expired"
     if error.code:
         return one_line(f"the cluster rejected the request: {error}")
+    if error.reason == "NoCredentials":
+        return str(error)
     cause = error.__cause__
     return one_line(f"the API server does not answer: {getattr(cause, 'reason', cause)}")
 

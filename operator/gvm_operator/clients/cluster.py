@@ -6,21 +6,20 @@ timeout, is counted, and is retried a few times if that is safe.
 
 import json
 import logging
-import os
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import urllib3
-import yaml
-from kubernetes import client, config
+from kubernetes import client
 
 from gvm_api.base import Manifest as Manifest
 from gvm_api.spec import API_VERSION, KIND
 from gvm_operator.children.labels import JOB_LABEL
+from gvm_operator.clients.connection import Connection
+from gvm_operator.clients.kubeconfig import current_context, service_account
+from gvm_operator.clients.login import PluginError
 
 logger = logging.getLogger(__name__)
 
@@ -58,9 +57,6 @@ CHILD_KINDS = (
 )
 """Kinds that the operator reads, in addition to Workloads if it supports Kueue. Secrets are not included."""
 
-_ACCOUNT_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
-_DEEPEST_OBJECT = 10_000
-"""Levels of nesting that the API server accepts in fields without a schema."""
 _CONNECT_SECONDS, _READ_SECONDS = 5.0, 30.0
 _PAGE = 500
 _NO_ANSWER = (urllib3.exceptions.HTTPError, client.ApiException, OSError)
@@ -104,66 +100,18 @@ class Listing:
     """Namespaces that the operator may not read, because they were deleted with its permissions."""
 
 
-def connect() -> client.ApiClient:
-    """Create a client from the pod's service account, or outside a cluster from KUBECONFIG (~/.kube/config).
+def connect() -> Connection:
+    """The operator's connection: with the pod's service account, or outside a cluster like kubectl.
 
     Raises:
-        ValueError: there is neither of them.
+        ValueError: there is neither an account nor a valid kubeconfig.
     """
-    configuration = client.Configuration()
-    try:
-        config.load_incluster_config(client_configuration=configuration)
-    except config.ConfigException:
-        try:
-            config.load_kube_config(client_configuration=configuration)
-        except (config.ConfigException, OSError) as error:
-            raise ValueError(f"no cluster is configured ({error}); set KUBECONFIG to a kubeconfig file") from error
-    if not configuration.verify_ssl:  # set in the kubeconfig; one warning is enough
-        logger.warning("certificates of %s are not verified (insecure-skip-tls-verify)", configuration.host)
-    configuration.retries = _RETRIES
-    configuration.connection_pool_maxsize = 32
-    return _client(configuration)
+    return Connection(service_account() or current_context(), _RETRIES)
 
 
-def connect_as_user() -> tuple[client.ApiClient, str]:
-    """Create a client like kubectl: from KUBECONFIG (~/.kube/config), or else from the pod's service account.
-
-    Returns:
-        The client, and the namespace of the context, `default` if it has none.
-
-    Raises:
-        ValueError: there is neither of them, or the kubeconfig is invalid.
-    """
-    configuration = client.Configuration()
-    files = os.environ.get("KUBECONFIG") or "~/.kube/config"
-    if not any(file and Path(file).expanduser().exists() for file in files.split(os.pathsep)):
-        namespace = _service_account(configuration, missing=files)
-    else:
-        try:
-            config.load_kube_config(config_file=files, client_configuration=configuration)
-            _, context = config.list_kube_config_contexts(config_file=files)
-        # The parser raises all kinds of errors for files that are not a kubeconfig.
-        except (config.ConfigException, yaml.YAMLError, OSError, ValueError, TypeError, AttributeError) as error:
-            raise ValueError(f"kubeconfig {files} cannot be used: {error}") from error
-        namespace = context["context"].get("namespace") or "default"
-    configuration.retries = _RETRIES.new(total=1, connect=1, read=1)  # a user is waiting
-    return _client(configuration), namespace
-
-
-def _service_account(configuration: client.Configuration, *, missing: str) -> str:
-    try:
-        config.load_incluster_config(client_configuration=configuration)
-        return _ACCOUNT_NAMESPACE.read_text().strip()
-    except (config.ConfigException, OSError) as error:
-        raise ValueError(f"there is no kubeconfig at {missing}; set KUBECONFIG to a kubeconfig file") from error
-
-
-def _client(configuration: client.Configuration) -> client.ApiClient:
-    # One deeply nested job must not make a whole listing or watch unreadable. Validation then refuses that job.
-    sys.setrecursionlimit(max(sys.getrecursionlimit(), 3 * _DEEPEST_OBJECT))
-    if not configuration.verify_ssl:  # there would be a warning for every request
-        urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)
-    return client.ApiClient(configuration)
+def connect_as_user() -> Connection:
+    """A connection to `current_context`, whose errors it raises. It gives up soon, because a user is waiting."""
+    return Connection(current_context(), _RETRIES.new(total=1, connect=1, read=1))
 
 
 class Cluster:
@@ -261,7 +209,7 @@ class Cluster:
             response = self._send("GET", f"{_path('Pod', namespace, pod)}/log", {"container": container}, None)
             content: bytes = response.read()
         except _NO_ANSWER as error:
-            raise ClusterError(0, "Unreachable", f"get Pod/log: no answer from the API server ({error})") from error
+            raise _outage("get Pod/log", error) from error
         if response.status not in (200, 204):  # a pod without a node has no content
             _answer(response.status, content, "get", "Pod/log")
         return content.decode(errors="replace")
@@ -285,7 +233,7 @@ class Cluster:
                         _answer(event["object"]["code"], json.dumps(event["object"]).encode(), "watch", kind)
                     yield event
         except _NO_ANSWER as error:
-            raise ClusterError(0, "Unreachable", f"watch {kind}: no answer from the API server ({error})") from error
+            raise _outage(f"watch {kind}", error) from error
 
     def events_of(self, manifest: Manifest) -> tuple[Manifest, ...]:
         """Events about an object, in no particular order.
@@ -379,9 +327,7 @@ class Cluster:
             response = self._send(method, path, query or {}, body)
             code, content = response.status, response.read()
         except _NO_ANSWER as error:
-            raise ClusterError(
-                0, "Unreachable", f"{verb} {resource}: no answer from the API server ({error})"
-            ) from error
+            raise _outage(f"{verb} {resource}", error) from error
         finally:
             if self._on_request is not None:
                 self._on_request(verb, resource, code)
@@ -400,6 +346,12 @@ class Cluster:
             auth_settings=["BearerToken"],
         )
         return self._api.call_api(*serialized, _request_timeout=(_CONNECT_SECONDS, read_seconds))
+
+
+def _outage(request: str, error: Exception) -> ClusterError:
+    if isinstance(error, PluginError):
+        return ClusterError(0, "NoCredentials", str(error))
+    return ClusterError(0, "Unreachable", f"{request}: no answer from the API server ({error})")
 
 
 def _answer(code: int, content: bytes, verb: str, resource: str) -> Manifest:

@@ -4,7 +4,9 @@ There are only `on.event` handlers, because kopf then writes no annotations or f
 while no operator is running.
 """
 
+import ssl
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
 import kopf
@@ -13,15 +15,36 @@ from gvm_api.spec import KIND
 from gvm_operator.children.labels import JOB_LABEL
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES
+from gvm_operator.clients.connection import Connection
+from gvm_operator.clients.login import Login, PluginError
 from gvm_operator.decision.observed import Manifest
 from gvm_operator.runtime.controller import Controller
 
 _WATCHED = [kind for kind in CHILD_KINDS if kind != "PodDisruptionBudget"]
 """PodDisruptionBudgets are only found by listing, because not every cluster supports policy/v1."""
+_LOGIN_PAUSE_SECONDS = 5.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class _WatchLogin(kopf.ConnectionInfo):
+    """Gives kopf the login of all other requests. kopf ends if it gets one that is equal to a refused one."""
+
+    headers: tuple[tuple[str, str], ...] = field(repr=False)
+    ssl_context: ssl.SSLContext = field(compare=False)
+
+    def as_http_headers(self) -> Any:
+        return self.headers
+
+    def as_ssl_context(self) -> ssl.SSLContext:
+        return self.ssl_context
 
 
 def registry(
-    controller: Controller, *, serves_queues: bool = False, on_stop: Callable[[], None] = lambda: None
+    controller: Controller,
+    connection: Connection,
+    *,
+    serves_queues: bool = False,
+    on_stop: Callable[[], None] = lambda: None,
 ) -> kopf.OperatorRegistry:
     """Handlers that update a controller, including those for Kueue's objects if it `serves_queues`.
 
@@ -29,9 +52,23 @@ def registry(
     """
     handlers = kopf.OperatorRegistry()
 
+    watching_with: Login | None = None
+
     @kopf.on.login(registry=handlers, errors=kopf.ErrorsMode.PERMANENT)
-    def login(**kwargs: Any) -> kopf.ConnectionInfo | None:
-        return kopf.login_with_service_account(**kwargs) or kopf.login_with_kubeconfig(**kwargs)
+    def login(**_: Any) -> kopf.ConnectionInfo:
+        nonlocal watching_with
+        try:
+            watching_with = connection.login(refused=watching_with)  # kopf asks again when it has been refused
+        except PluginError as error:
+            raise kopf.TemporaryError(str(error), delay=_LOGIN_PAUSE_SECONDS) from error
+        configuration = watching_with.configuration
+        return _WatchLogin(
+            server=configuration.host,
+            proxy_url=configuration.proxy,
+            certificate_path=configuration.cert_file,
+            headers=watching_with.headers(),
+            ssl_context=watching_with.ssl_context(),
+        )
 
     @kopf.on.startup(registry=handlers)
     async def start(**_: Any) -> None:

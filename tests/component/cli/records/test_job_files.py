@@ -25,7 +25,7 @@ KUBECTL = """#!{python} -IS
 import json, pathlib, subprocess, sys, time
 folder = pathlib.Path({folder!r})
 state = json.loads((folder / "state.json").read_text())
-words = [word for word in sys.argv[1:] if not word.startswith("--namespace")]
+words = [word for word in sys.argv[1:] if not word.startswith(("--namespace", "--context"))]
 with (folder / "calls").open("a") as file:
     print(json.dumps([word for word in sys.argv[1:] if "import" not in word]), file=file)
 if state.get("ends") and "allocator-1" in words[1]:

@@ -82,7 +82,7 @@ def test_the_address_has_the_job_s_token_and_outlives_a_broken_connection(
     assert "lost connection to pod" in errors
     assert process.returncode == 0
     assert [call for call in (tmp_path / "calls").read_text().splitlines() if "port-forward" in call] == [
-        f"--namespace=research port-forward --pod-running-timeout=5s service/math-allocator {port}:8000"
+        f"--namespace=research --context=tests port-forward --pod-running-timeout=5s service/math-allocator {port}:8000"
         for port in (0, 40123)
     ]
 

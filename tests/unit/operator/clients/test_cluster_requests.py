@@ -20,7 +20,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 import yaml
-from kubernetes import client, config
+from kubernetes import client
 
 from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES, Cluster, ClusterError, connect, connect_as_user
 
@@ -124,8 +124,7 @@ def kubeconfig(path: Path, url: str, namespace: str = "", **user: Any) -> Path:
 def api(server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[client.ApiClient]:
     """The operator's own connection."""
     path = kubeconfig(tmp_path / "config", server.url, token="s3cr3t")
-    # The client reads KUBECONFIG when it is imported.
-    monkeypatch.setattr(config.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", str(path))
+    monkeypatch.setenv("KUBECONFIG", str(path))
     with connect() as api:
         yield api
 
@@ -455,8 +454,7 @@ def test_closed_port_is_an_error_without_a_code(tmp_path: Path, monkeypatch: pyt
     free = Server()
     free.server_close()
     monkeypatch.setenv("KUBECONFIG", str(kubeconfig(tmp_path / "config", free.url)))
-    api, _ = connect_as_user()
-    with api, pytest.raises(ClusterError) as caught:
+    with connect_as_user() as api, pytest.raises(ClusterError) as caught:
         Cluster(api).get("Pod", "ml", "x")
     assert (caught.value.code, caught.value.reason) == (0, "Unreachable")
 
@@ -521,7 +519,7 @@ def test_every_request_has_a_time_limit() -> None:
 
 def test_without_a_cluster_the_operator_says_what_to_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    monkeypatch.setattr(config.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", str(tmp_path / "none"))
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "none"))
     with pytest.raises(ValueError, match="set KUBECONFIG to a kubeconfig file"):
         connect()
 
@@ -532,9 +530,7 @@ def test_a_user_s_namespace_is_that_of_the_context(
 ) -> None:
     path = kubeconfig(tmp_path / "config", "http://127.0.0.1:9", namespace)
     monkeypatch.setenv("KUBECONFIG", str(path))
-    api, context_namespace = connect_as_user()
-    api.close()
-    assert context_namespace == (namespace or "default")
+    assert connect_as_user().context.namespace == (namespace or "default")
 
 
 @pytest.mark.parametrize("content", ["a: [", "- 1", "", "kind: Config\ncurrent-context: x\n"])

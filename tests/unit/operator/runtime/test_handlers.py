@@ -21,7 +21,7 @@ import pytest
 import yaml
 from aiohttp import web
 
-from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES, _path
+from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES, _path, connect
 from gvm_operator.runtime import handlers
 
 WATCHED = {"GVMTrainingJob", *CHILD_KINDS} - {"PodDisruptionBudget"}
@@ -173,7 +173,7 @@ def run(
         stop = asyncio.Event()
         operator = asyncio.create_task(
             kopf.operator(
-                registry=handlers.registry(controller),  # type: ignore[arg-type]
+                registry=handlers.registry(controller, connect()),  # type: ignore[arg-type]
                 settings=handlers.settings(),
                 standalone=True,
                 stop_flag=stop,
