@@ -23,7 +23,7 @@ import pytest
 import yaml
 from control_plane import control_plane
 from forked import Start, preloaded
-from kubernetes import client, config
+from kubernetes import client
 from needed import HAS_CLUSTER, NO_CLUSTER
 
 from gvm_cli.run.ports import free_ports
@@ -400,8 +400,6 @@ def _kubernetes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         return
     with control_plane(tmp_path_factory.mktemp("kubernetes")) as path, pytest.MonkeyPatch.context() as patch:
         patch.setenv("KUBECONFIG", str(path))
-        # The client reads KUBECONFIG when it is imported.
-        patch.setattr(config.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", str(path))
         yield
 
 
@@ -482,7 +480,7 @@ def allocator(bench: Bench, tmp_path: Path) -> Iterator[Allocator]:
 
 @pytest.fixture(scope="session")
 def fork(_kubernetes: None) -> Iterator[Start]:
-    """Starts an operator. KUBECONFIG must be set by now, because the client reads it when it is imported."""
+    """Starts an operator."""
     with preloaded("gvm_operator") as start:
         yield start
 

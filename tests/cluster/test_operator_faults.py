@@ -195,7 +195,6 @@ def test_operator_that_cannot_list_jobs_is_not_ready_and_exits_on_sigterm(bench,
     environment = {f"GVM_OPERATOR_{name}": str(value) for name, value in settings.items()}
     environment |= {name: value for name, value in os.environ.items() if not name.startswith("KUBERNETES_")}
     environment["KUBECONFIG"] = str(tmp_path / "kubeconfig")
-    # Not a fork, because the Kubernetes client reads KUBECONFIG when it is imported.
     command, log = [sys.executable, "-m", "gvm_operator"], tmp_path / "log"
     with log.open("w") as file, subprocess.Popen(command, env=environment, stdout=file, stderr=file) as process:
         try:

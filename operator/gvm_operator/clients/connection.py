@@ -22,6 +22,8 @@ _MOST_SOCKETS = 32
 class Connection(client.ApiClient):  # type: ignore[misc]  # the client has no type hints
     """Logs in with its first request. Requests raise what `log_in` raises. `close` only closes the sockets."""
 
+    rest_client: RESTClientObject
+
     def __init__(self, context: Context, retries: urllib3.Retry) -> None:
         super().__init__(client.Configuration(host=context.server, proxy=""))
         self.context, self._retries = context, retries

@@ -87,7 +87,7 @@ class Cluster:
         return None
 
     def calls(self, verb):
-        return [call for call in map(json.loads, (self.folder / "calls").read_text().splitlines()) if verb in call[:2]]
+        return [call for call in map(json.loads, (self.folder / "calls").read_text().splitlines()) if verb in call[:3]]
 
     @property
     def pod(self):
