@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from gvm_api.errors import SpecError, SpecProblem, refusals
+from gvm_api.job_file.changes import refuse_hidden
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
@@ -76,6 +77,7 @@ def check_job(
     Raises:
         InvalidJobError: the job cannot start.
     """
+    refuse_hidden(job.spec)
     declare_code(job.spec)
     model_copy.refuse_own_model(job)
     if runs_here:

@@ -1,19 +1,29 @@
-"""The one rule that recognises keys, tokens and passwords: by the name of their setting, or by their form. Pure."""
+"""Recognises keys, tokens and passwords in text. Pure.
 
-import json
+A key is *known* by its form. A name only suggests one, which is enough to hide a text, and for nothing else.
+"""
+
+import hashlib
 import re
-from collections.abc import Callable
-from typing import Any
+from functools import lru_cache
 
 from pydantic.alias_generators import to_snake
 
 HIDDEN = "(hidden)"
-"""Stands for a key in everything that leaves the run directory."""
+"""Stands for a possible key in everything that leaves the run directory."""
+SHORTEST_KEY = 8
+"""Characters. A shorter value, such as "true", is not searched for, because it occurs in ordinary text."""
 
+_KNOWN = re.compile(
+    r"(?P<start>://[^/\s:@]*:)(?P<password>[^/\s]+)(?=@)"
+    r"|\b(sk-[\w-]{0,20}[A-Za-z0-9]{20}|sk-(proj|ant)-[\w-]{20}|(hf|gh[opsu]|gsk)_[A-Za-z0-9]{30}|github_pat_\w{20}"
+    r"|wandb_v1_\w{20}|(AKIA|ASIA)[A-Z0-9]{16}|AIza[\w-]{35}|xox[abp]-[\w-]{10}|eyJ[\w-]{10,}\.eyJ[\w-]+\.)[\w-]*"
+    r"|-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]+-----END [A-Z ]*PRIVATE KEY-----"
+)
+"""The password of a URL, the keys of well-known services, and private keys."""
 _NAME = re.compile(
-    r"(key(_id)?|keys|tokens?|secrets?|passw(or)?ds?|passphrase|(^|_)pass|_pwd"
-    r"|credentials?|auth|authorization|cookie|connection_string)(_?[0-9]+)?$"
-    r"|(api|access|secret|private)_?(key|token)_(?!(.*_)?(file|path|dir|name|ref|url|env|var|header)$)"
+    r"(key(_id)?|keys|tokens?|secrets?|passw(or)?ds?|passphrase|(^|_)pass|_pwd|_pat|credentials?|auth|authorization|cookie"
+    r"|connection_string)(_?[0-9]+$|$|_(?!(.*_)?(ids?|file|path|dir|name|ref|url|env|var|header)$))"
 )
 _ORDINARY_NAME = re.compile(
     r"(^|_)((answer|column|field|label|prompt|question|reference|response|solution|sort|target|text|topology)_keys?"
@@ -21,97 +31,47 @@ _ORDINARY_NAME = re.compile(
     r"|(max|min|num)_(.*_)?tokens)$"
 )
 """Names of a row's columns and of a vocabulary's tokens, and numbers of tokens."""
-_REFERENCES = (
-    *("affinity", "configMap", "envFrom", "imagePullSecrets", "projected", "secret", "secretRef", "tolerations"),
-    *("topologySpreadConstraints", "valueFrom"),
-)
-"""Kubernetes objects in which `key` and `secret` only name something."""
-_VARIABLE = re.compile(r"\$[{(](\w+)[})]")
-_ONLY_A_VARIABLE = re.compile(rf"([A-Za-z]{{1,10}} )?{_VARIABLE.pattern}")
-_FORMS = re.compile(
-    r"(?<=://)[^/\s]+(?=@)"
-    r"|\b(sk-[\w-]{0,20}[A-Za-z0-9]{20}|sk-(proj|ant)-[\w-]{20}|(hf|gh[opsu]|gsk)_[A-Za-z0-9]{30}|github_pat_\w{20}"
-    r"|wandb_v1_\w{20}|(AKIA|ASIA)[A-Z0-9]{16}|AIza[\w-]{35}|xox[abp]-[\w-]{10}|eyJ[\w-]{10,}\.eyJ[\w-]+\.)[\w-]*"
-    r"|(?<=\bBearer )(?=[a-z]*[A-Z0-9_-])[\w.~+/=-]{8,}"
-    r"|-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]+-----END [A-Z ]*PRIVATE KEY-----"
-)
-"""The user and password of a URL, the keys of well-known services, bearer tokens, and private keys."""
-_PARAMETER = re.compile(r"(?P<start>[?&](?P<name>[\w.-]+)=)(?P<value>[^\s&#\"']+)")
+_CREDENTIALS = re.compile(r"(?<=://)[^/\s]+(?=@)|(?<=\bBearer )(?=[a-z]*[A-Z0-9_-])[\w.~+/=-]{8,}")
+_PARAMETER = re.compile(r"[?&](?P<name>[\w.-]+)=(?P<value>[^\s&#\"']+)")
 _SIGNATURE = re.compile(r"(sig|signature|code)$", re.IGNORECASE)
 _ASSIGNMENT = re.compile(
-    r"(?P<start>(?<![\w-])(?P<name>--[\w-]+(?= )|[\w-]+(?==|\": ?\"))( |=[\"']?|\": ?\"))(?P<value>[\w.~+/=-]{8,})"
+    r"(?<![\w-])(?P<name>--[\w-]+(?= )|[\w-]+(?==|\": ?\"))( |=[\"']?|\": ?\")(?P<value>[^\s&\"']{8,})"
 )
 """NAME=VALUE, --NAME VALUE and "NAME": "VALUE", as in a command or in JSON."""
 
 
+@lru_cache(maxsize=1024)  # asked for each episode
+def known_keys(text: str) -> tuple[str, ...]:
+    """The parts of a text whose form shows that they are keys."""
+    return tuple(match["password"] or match[0] for match in _KNOWN.finditer(text))
+
+
+def without_known_keys(text: str) -> str:
+    """The text with `HIDDEN` for each of its `known_keys`."""
+    return _KNOWN.sub(lambda match: (match["start"] or "") + HIDDEN, text)
+
+
 def is_key_name(name: str) -> bool:
-    """Whether a variable, an argument or a header with this name holds a key."""
+    """Whether a variable, an option or a parameter with this name may hold a key."""
     words = to_snake(name)
     return _NAME.search(words) is not None and _ORDINARY_NAME.search(words) is None
 
 
-def without_keys(value: Any, field: str = "") -> Any:
-    """A text or a part of a job as JSON, with `HIDDEN` for each key. `field` is its path, as in reward.arguments.a."""
-    *parents, name = field.split(".")
-    if any(parent in _REFERENCES for parent in parents):
-        return value
-    return _Search(value, lambda _: HIDDEN).replaced(value, name, is_key=any(map(is_key_name, parents)))
+def without_keys(text: str) -> str:
+    """The text with `HIDDEN` for whatever may be a key."""
+
+    def hide_if(match: re.Match[str], is_key: object) -> str:
+        return match[0].removesuffix(match["value"]) + HIDDEN if is_key else match[0]
+
+    text = _CREDENTIALS.sub(HIDDEN, without_known_keys(text))
+    text = _PARAMETER.sub(lambda m: hide_if(m, is_key_name(m["name"]) or _SIGNATURE.search(m["name"])), text)
+    return _ASSIGNMENT.sub(lambda m: hide_if(m, is_key_name(m["name"]) and m["name"] not in ("key", "token")), text)
 
 
-def keys_in(value: Any) -> list[str]:
-    """The keys that `without_keys` hides."""
-    found: list[str] = []
+@lru_cache(maxsize=1024)
+def slow_digest(text: str, salt: str) -> str:
+    """Twelve hexadecimal digits for a text that may contain a key. Each guess at that key costs a call of scrypt.
 
-    def note(key: str) -> str:
-        found.append(key)
-        return HIDDEN
-
-    _Search(value, note).replaced(value, "")
-    return found
-
-
-def has_hidden_key(value: Any) -> bool:
-    """Whether a key has been hidden in JSON. The word alone in a sentence does not count."""
-    return any(form in json.dumps(value) for form in (f'"{HIDDEN}"', f"={HIDDEN}", f"?{HIDDEN}", f"{HIDDEN}@"))
-
-
-class _Search:
-    def __init__(self, whole: Any, replace: Callable[[str], str]) -> None:
-        self._replace = replace
-        self._sent = set(_header_variables(whole))
-
-    def replaced(self, value: Any, name: str, *, is_key: bool = False) -> Any:
-        if name in _REFERENCES and isinstance(value, dict | list):
-            return value
-        is_key = is_key or is_key_name(name) or name in self._sent
-        if isinstance(value, dict):
-            # A variable or a header in a list is {name: …, value: …}.
-            names = {"value": value["name"]} if isinstance(value.get("name"), str) else {}
-            return {
-                field: self.replaced(item, names.get(field, str(field)), is_key=is_key) for field, item in value.items()
-            }
-        if isinstance(value, list):
-            options = [item if isinstance(item, str) and re.fullmatch(r"--[\w-]+", item) else "" for item in value]
-            return [self.replaced(item, name, is_key=is_key) for item, name in zip(value, ["", *options], strict=False)]
-        if not isinstance(value, str) or not value or _ONLY_A_VARIABLE.fullmatch(value):
-            return value
-        return self._replace(value) if is_key else self._in_text(value)
-
-    def _in_text(self, text: str) -> str:
-        def parameter(match: re.Match[str]) -> str:
-            is_key = is_key_name(match["name"]) or _SIGNATURE.search(match["name"])
-            return match["start"] + self._replace(match["value"]) if is_key else match[0]
-
-        def assignment(match: re.Match[str]) -> str:
-            is_key = is_key_name(match["name"]) and match["name"] not in ("key", "token")  # as in sort(key=…)
-            return match["start"] + self._replace(match["value"]) if is_key else match[0]
-
-        text = _FORMS.sub(lambda match: self._replace(match[0]), text)
-        return _ASSIGNMENT.sub(assignment, _PARAMETER.sub(parameter, text))
-
-
-def _header_variables(value: Any) -> list[str]:
-    """The variables that are sent in headers, which hold keys whatever their names."""
-    if isinstance(value, dict):
-        return [*_VARIABLE.findall(str(value.get("headers"))), *_header_variables(list(value.values()))]
-    return [name for item in value for name in _header_variables(item)] if isinstance(value, list) else []
+    The parameters are from OWASP's Password Storage Cheat Sheet, and need 32 MiB. Stored digests depend on them.
+    """
+    return hashlib.scrypt(text.encode(), salt=salt.encode(), n=2**15, r=8, p=3, maxmem=2**26, dklen=6).hex()

@@ -8,6 +8,7 @@ from gvm_api import names
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import Change, differences
+from gvm_api.job_file.copies import is_hidden
 from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.migrations.continuing import is_succession
@@ -107,7 +108,7 @@ def check_settings(job: GVMTrainingJob, run: RunDirectory) -> None:
 
 
 def _setting(field: str, value: object) -> str:
-    text = value if isinstance(value, str) else json.dumps(value)
+    text = "ITS_FORMER_VALUE" if is_hidden(value) else value if isinstance(value, str) else json.dumps(value)
     return f"--set {shlex.quote(field.removeprefix('spec.') + '=' + text)}"
 
 

@@ -58,6 +58,7 @@ class RunDirectory:
         self.logs = path / "logs"
         # Only `gvm run` writes the rest. In a cluster, Kubernetes has the status.
         self.status = path / "status.json"
+        self.next_job = path / "next_job.yaml"
         self.pending_job = path / "pending_job.yaml"
         self.termination_log = self.logs / "termination-log"
         self.processes = path / "processes.json"

@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
+from gvm_api.keys import slow_digest
 from gvm_api.migrations.pins import earlier_pins
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 from gvm_runs.directory import RunDirectory, replace_file
@@ -155,9 +156,18 @@ class EvaluationInput(Contract):
         """The fingerprint that this set's scores record."""
         return f"{self.rows[:12]}-{self.settings[:12]}"
 
+    def hardened(self) -> EvaluationInput:
+        """The record for settings with hidden text, which anybody could otherwise guess from their checksum."""
+        return self.model_copy(update={"settings": slow_digest(self.settings, "evaluation")})
+
+    def has_settings_of(self, before: EvaluationInput) -> bool:
+        """Whether the settings are those of an earlier record, which need not be `hardened`."""
+        return self.settings == before.settings or self.settings == before.hardened().settings
+
     def changes_from(self, before: EvaluationInput) -> str:
         """What differs, for messages: rows, settings, both, or nothing."""
-        return " and ".join(name for name in ("rows", "settings") if getattr(self, name) != getattr(before, name))
+        is_same = {"rows": self.rows == before.rows, "settings": self.has_settings_of(before)}
+        return " and ".join(name for name in is_same if not is_same[name])
 
 
 class RunInputs(_File):

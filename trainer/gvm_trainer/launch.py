@@ -12,6 +12,7 @@ from pathlib import Path
 
 from gvm_api import env
 from gvm_api.grace_period import stop_seconds
+from gvm_api.job_file.changes import refuse_hidden
 from gvm_api.load import load_job
 from gvm_api.outages import Outage
 from gvm_api.spec import JobSpec, LearnerSpec
@@ -72,6 +73,7 @@ def main() -> None:
     with termination_message():
         check_gpus()
         with as_invalid_input():  # once for all ranks of this node
+            refuse_hidden(job.spec)
             hand_on(*load_with_progress(job, settings, partial(_download, job.spec, settings.run_dir)))
     os.environ.setdefault("OMP_NUM_THREADS", str(_threads(job.spec.learner)))
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads would spin, and take cores from the servers

@@ -299,4 +299,6 @@ class LeaderSetup:
 
 def _has_other_prompts(checkpoint: Path, inputs: RunInputs) -> bool:
     recorded = RunInputs.read(checkpoint) or inputs
+    if any(data.settings != recorded.evaluation.get(name, data).settings for name, data in inputs.evaluation.items()):
+        return True  # `resumed_prompts` may find that only their checksums differ
     return (recorded.training, recorded.template_columns) != (inputs.training, inputs.template_columns)

@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from gvm_api.job_file import changes
+from gvm_api.job_file.copies import salt_of
 from gvm_api.job_models import JobModel
-from gvm_api.keys import without_keys
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS
 from gvm_cli.records.run import Run
@@ -50,13 +50,14 @@ def all_but_seed(run: Run) -> Settings:
 
 def _settings(run: Run) -> Iterator[tuple[str, Affects, object]]:
     """Each run has its own copy of another job's model, so its name and its weights are compared instead."""
-    for key, affects, value in changes.settings(run.job.spec):
+    salt = salt_of(run.job.spec.model_dump(mode="json", include={"dataset", "reward"}))
+    for key, affects, value in changes.settings(run.job.spec, salt=salt):
         if key == "algorithm.samplesPerIteration":  # it only restates promptsPerIteration × samplesPerPrompt
             continue
         source = JobModel.copied_to(value) if f"spec.{key}" in MODEL_PATHS else None
         model = run.inputs.models.get(f"spec.{key}") if run.inputs else None
         weights = f" ({(model.adapter or model.weights)[:6]})" if model else ""
-        yield key, affects, without_keys(value, key) if source is None else source.uri + weights
+        yield key, affects, value if source is None else source.uri + weights
 
 
 def _changed_in_mid_run(run: Run) -> dict[str, str]:

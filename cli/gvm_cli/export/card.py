@@ -9,8 +9,9 @@ from pathlib import Path
 
 from gvm_api import resolved, yaml_format
 from gvm_api.iteration import METRICS, IterationRecord
+from gvm_api.job_file.copies import keys_in, public
 from gvm_api.job_models import JobModel, as_written
-from gvm_api.keys import HIDDEN, keys_in
+from gvm_api.keys import HIDDEN, SHORTEST_KEY
 from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_cli.export.base import Base, source_job
@@ -96,7 +97,7 @@ def model_card(
         "\n".join(f"- {line}" for line in facts),
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
-        _code_block(yaml_format.dump_quoted(_prompts(spec)), "yaml"),
+        _code_block(yaml_format.dump_quoted(public(_prompts(spec))), "yaml"),
         *(["## Use", _code_block(program, "python")] if program else []),
         "## Sampling",
         " ".join(notes),
@@ -105,7 +106,7 @@ def model_card(
     ]
     card = "\n\n".join(parts) + "\n"
     for key in keys_in(_prompts(spec)):  # the program has them too
-        card = card.replace(key, HIDDEN)
+        card = card.replace(key, HIDDEN) if len(key) >= SHORTEST_KEY else card
     return card
 
 

@@ -192,8 +192,7 @@ def check_same_job(
     problems = [
         SpecError(
             change.field,
-            " differs from ".join(one_line(as_in_job(value), 140) for value in (change.now, change.before))
-            + f" in {run_dir}, which would be resumed",
+            f"{_difference(change)} in {run_dir}, which would be resumed",
             f"change it back, continue with gvm resume {run_dir}, or start anew with gvm run FILE --new",
         )
         for change in changes(job, recorded)
@@ -207,6 +206,12 @@ def check_same_job(
     except SpecError as error:
         raise InvalidJobError([error]) from error
     return continued
+
+
+def _difference(change: Change) -> str:
+    if change.now == change.before:  # both are hidden
+        return "differs from its text"
+    return " differs from ".join(one_line(as_in_job(value), 140) for value in (change.now, change.before))
 
 
 def as_it_continues(job: GVMTrainingJob, run_dir: Path) -> GVMTrainingJob:
@@ -242,7 +247,7 @@ def job_file(run_dir: Path) -> Path:
     """The job file for the run's processes. If the run continues, job.yaml stays until the learner has accepted it."""
     run = RunDirectory(run_dir)
     continues = bool(run.find_checkpoints()) or run.pending_job.exists()
-    return run.logs / run.job.name if continues and run.job.exists() else run.job
+    return run.next_job if continues and run.job.exists() else run.job
 
 
 def write_job(run_dir: Path, job: GVMTrainingJob, *, to: Path | None = None) -> None:

@@ -5,10 +5,10 @@ from importlib.metadata import PackageNotFoundError, version
 import yaml
 from pydantic_core import to_jsonable_python
 
+from gvm_api.job_file.copies import public
 from gvm_api.paths import section_at, value_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.spec.defaults import DERIVED
-from gvm_host.redaction import without_secrets
 
 _METHOD = (
     "allocation.policy",
@@ -21,7 +21,7 @@ _METHOD = (
 
 
 def job_yaml(job: GVMTrainingJob, *, with_defaults: bool) -> str:
-    """The job as YAML, without the values of environment variables and of keys that are named like secrets.
+    """The job as YAML, without anything that may be a key.
 
     Labels and annotations are omitted, because kubectl stores a copy of the whole job in one of them.
     """
@@ -33,7 +33,7 @@ def job_yaml(job: GVMTrainingJob, *, with_defaults: bool) -> str:
             spec.setdefault(section, {}).setdefault(name, to_jsonable_python(value, by_alias=True))
     metadata = {"name": job.metadata.name, "namespace": job.metadata.namespace}
     content = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
-    return yaml.safe_dump(without_secrets(content), sort_keys=False, allow_unicode=True)
+    return yaml.safe_dump(public(content), sort_keys=False, allow_unicode=True)
 
 
 def operator_version() -> str:

@@ -143,7 +143,7 @@ def _reproduction(run: Run) -> list[str]:
     about = (
         f"Save the job as job.yaml in a directory where its relative paths are valid, and run it. Its seed is "
         f"{run.job.spec.algorithm.seed}. This report was written by gvm-operator {operator_version()}. Values of "
-        "environment variables are hidden."
+        "environment variables and texts among a reward's arguments are hidden, so put them back first."
     )
     if retired := refusals(run.job.spec.model_dump(mode="json")):
         about += f" A new run needs changes first: {'; '.join(map(str, retired))}."

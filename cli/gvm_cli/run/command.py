@@ -6,10 +6,9 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.errors import RetiredError, SpecError
-from gvm_api.job_file.changes import Change, as_in_job, settings
+from gvm_api.errors import RetiredError
+from gvm_api.job_file.changes import Change, as_in_job
 from gvm_api.job_file.kept import kept_settings
-from gvm_api.keys import HIDDEN, has_hidden_key
 from gvm_api.load import InvalidJobError, one_line, recorded_manifest, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.paths import with_value
@@ -140,7 +139,6 @@ def run_job(
                 chosen.path,
                 lambda change: change.affects is not Affects.LEARNING or change.field == LEARNING_RATE,
             )
-    _refuse_hidden_keys(job)
     files = RunDirectory(chosen.path)
     pins = pins_of_run(files) or NEW_RUN
     checked = without_known_rates(job) if files.find_checkpoints() else job
@@ -174,13 +172,6 @@ def run_job(
         again = SAME_COMMAND if is_repeatable else plain_resume(files)
         with recording_request(job, files):
             _execute(job, chosen, again=again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
-
-
-def _refuse_hidden_keys(job: GVMTrainingJob) -> None:
-    """Refuse the job of a report, a checkpoint or a mirror while it lacks its keys."""
-    fault, fix = f"has {HIDDEN} in place of a key", "put the key there, or use --set"
-    if fields := [field for field, _, value in settings(job.spec) if has_hidden_key(value)]:
-        raise InvalidJobError([SpecError(f"spec.{field}", fault, fix) for field in fields])
 
 
 def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:

@@ -179,6 +179,7 @@ class LocalRun:
         finally:
             self.is_stopping = True
             self._stop_all()
+            self._files.next_job.unlink(missing_ok=True)
             self.is_stopping = False
         return self._status
 

@@ -9,8 +9,10 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
-from gvm_api.keys import without_keys
-from gvm_api.load import one_line
+from gvm_api.errors import SpecError
+from gvm_api.job_file.copies import is_argument, is_hidden, may_be_same, public
+from gvm_api.keys import HIDDEN
+from gvm_api.load import InvalidJobError, one_line
 from gvm_api.spec import JobSpec, RolloutSpec
 from gvm_api.spec.affects import Affects, declared_effect
 from gvm_api.spec.roles import ENGINE_CAPACITY_ARGS
@@ -30,7 +32,7 @@ NEVER = f"{START_ANEW}. To train further, use gvm resume. To start anew, delete 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A field in which two jobs differ. Its values are as in JSON, without keys, and None if it is unset."""
+    """A field in which two jobs differ. Its values are JSON as `copies.public` shows it, and None if it is unset."""
 
     field: str
     """The field's path, e.g. spec.reward.parts.judge.url. Entries of a list are identified by their names."""
@@ -41,6 +43,8 @@ class Change:
     @property
     def values(self) -> str:
         """Both values for a message, as in "0, not 7"."""
+        if self.before == self.now:
+            return f"another text {HIDDEN}"
         return ", not ".join(one_line(as_in_job(value), 100) for value in (self.before, self.now))
 
 
@@ -62,11 +66,12 @@ def _differences(path: str, affects: Affects | None, before: Any, now: Any) -> I
     old, new = _children(before), _children(now)
     if {type(before), type(now)} == {dict, NoneType}:
         old, new = old or {}, new or {}
-    if old is None or new is None:
+    if old is None or new is None or is_argument(path):
         values = [to_jsonable_python(before), to_jsonable_python(now)]
-        shown, affects = [without_keys(value, path) for value in values], affects or Affects.LEARNING
-        is_key = shown[0] == shown[1] and shown != values  # another key, or a hidden one, makes no other run
-        yield Change(path, min(affects, ON_RESUME) if is_key else affects, *shown)
+        affects = affects or Affects.LEARNING
+        if affects > ON_RESUME and may_be_same(*values):
+            affects = ON_RESUME
+        yield Change(path, affects, *(public(value, path) for value in values))
         return
     for key in old | new:
         yield from _differences(f"{path}.{key}", _affects(now, key, affects), old.get(key), new.get(key))
@@ -74,13 +79,28 @@ def _differences(path: str, affects: Affects | None, before: Any, now: Any) -> I
         yield Change(path, min(affects or ON_RESUME, ON_RESUME), list(old), list(new))
 
 
-def settings(part: Any, path: str = "", affects: Affects | None = None) -> Iterator[tuple[str, Affects, Any]]:
-    """Path below spec, effect and JSON value of everything that is set in a spec, for grouping many jobs."""
-    if (children := _children(part)) is not None:
+def settings(
+    part: Any, path: str = "", affects: Affects | None = None, *, salt: str | None = None
+) -> Iterator[tuple[str, Affects, Any]]:
+    """Path below spec, effect and JSON value of everything that is set in a spec, for grouping many jobs.
+
+    With a salt, the values are those of a copy; see `copies.public`.
+    """
+    children, field = _children(part), f"spec.{path}"
+    if salt is not None and (children is None or is_argument(field)):
+        yield from settings(public(to_jsonable_python(part), field, salt=salt), path, affects)
+    elif children is not None:
         for key, child in children.items():
-            yield from settings(child, f"{path}.{key}".lstrip("."), _affects(part, key, affects))
+            yield from settings(child, f"{path}.{key}".lstrip("."), _affects(part, key, affects), salt=salt)
     elif part is not None:
         yield path, affects or Affects.LEARNING, to_jsonable_python(part)
+
+
+def refuse_hidden(spec: JobSpec) -> None:
+    """Raise InvalidJobError for the job of a report, a checkpoint or a mirror, until what it hides is put back."""
+    fault, fix = f"has {HIDDEN} in place of a value", "take the value from the original job, and write or --set it"
+    if fields := [field for field, _, value in settings(spec) if is_hidden(value)]:
+        raise InvalidJobError([SpecError(f"spec.{field}", fault, fix) for field in fields])
 
 
 def _children(value: Any) -> dict[str, Any] | None:

@@ -1,11 +1,8 @@
-"""Which values of a job count as keys, and which ordinary ones do not."""
-
-from pathlib import Path
+"""Which names and texts may be keys, and which ordinary ones may not."""
 
 import pytest
-import yaml
 
-from gvm_api.keys import HIDDEN, is_key_name, keys_in, without_keys
+from gvm_api.keys import is_key_name, known_keys, without_keys
 from gvm_api.spec import JobSpec
 
 KEY = "MadeUp0123456789madeUp"
@@ -29,12 +26,14 @@ KEY = "MadeUp0123456789madeUp"
         "JUDGE_KEY_2",
         "API_KEY_OPENAI",
         "api_keys",
+        "HF_TOKEN_WRITE",
+        "DB_PASSWORD_PROD",
+        "JUDGE_PAT",
         "AZURE_STORAGE_CONNECTION_STRING",
     ],
 )
-def test_the_value_of_a_name_like_a_key_is_hidden_as_an_argument_and_as_a_variable(name: str) -> None:
-    settings = {"arguments": {name: "abc"}, "env": [{"name": name, "value": "abc"}]}
-    assert without_keys(settings) == {"arguments": {name: HIDDEN}, "env": [{"name": name, "value": HIDDEN}]}
+def test_names_that_may_hold_a_key(name: str) -> None:
+    assert is_key_name(name)
 
 
 @pytest.mark.parametrize(
@@ -43,6 +42,7 @@ def test_the_value_of_a_name_like_a_key_is_hidden_as_an_argument_and_as_a_variab
         "answer_key",
         "answerKey",
         "eos_token",
+        "eos_token_id",
         "stop_tokens",
         "maxResponseTokens",
         "TOKENIZERS_PARALLELISM",
@@ -59,51 +59,36 @@ def test_other_names_are_no_keys(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "settings",
+    ("text", "is_known"),
     [
-        {"arguments": {"credentials": {"judge": [KEY]}}},
-        {"arguments": {"judge": f"sk-{KEY}"}},
-        {"arguments": {"database": f"postgres://me:{KEY}@host/db"}},
-        {"url": f"https://judge/score?rubric=a&api_key={KEY}"},
-        {"url": f"https://store/file?sig={KEY}"},
-        {"systemPrompt": f"Send the header Bearer {KEY} to the tool."},
-        {"headers": {"Authorization": f"{KEY} ${{SUFFIX}}"}},
-        {"reward": {"headers": {"X-Judge": "${JUDGE}"}}, "learner": {"env": [{"name": "JUDGE", "value": KEY}]}},
-        {"engineArgs": {"loader": f'{{"password": "{KEY}"}}'}},
-        {"args": ["--token", KEY]},
-        {"args": [f"--api-key={KEY}"]},
-        {"command": ["sh", "-c", f"HF_TOKEN={KEY} serve --password {KEY}"]},
-        {"annotations": {"example.org/api-key": KEY}},
+        (f"sk-{KEY}", True),
+        (f"no answer from postgres://me:{KEY}@host/db", True),
+        (f"https://judge/score?rubric=a&api_key={KEY}", False),
+        (f"https://store/file?sig={KEY}", False),
+        (f"Send the header Bearer {KEY} to the tool.", False),
+        (f'{{"password": "{KEY}"}}', False),
+        (f"host=db password=a!{KEY}", False),
+        (f"HF_TOKEN={KEY} serve --password {KEY}", False),
     ],
 )
-def test_a_key_is_found_in_any_field(settings: dict[str, object]) -> None:
-    shown = without_keys(settings)
-    assert KEY not in str(shown)
-    assert KEY in keys_in(settings)[0]
+def test_a_possible_key_is_hidden_in_a_text_but_only_its_form_makes_it_known(text: str, is_known: bool) -> None:
+    shown = without_keys(text)
+    assert KEY not in shown
     assert without_keys(shown) == shown
+    assert any(KEY in key for key in known_keys(text)) == is_known
 
 
 @pytest.mark.parametrize(
-    "settings",
+    "text",
     [
-        {"systemPrompt": "Answer key: none. The secret is patience, said the Bearer of bad news to a@b.org."},
-        {"chatTemplate": "{% set eos_token='something' %}{{ messages | sort(key=position) }}"},
-        {"url": "https://judge/score?rubric=strict"},
-        {"path": "org/sk-learn-questions-with-answers"},
-        {"headers": {"Authorization": "Bearer ${JUDGE_KEY}"}},
-        {"env": [{"name": "HF_TOKEN", "valueFrom": {"secretKeyRef": {"name": "hub", "key": "token"}}}]},
-        {"tolerations": [{"key": "nvidia.com/gpu"}], "volumes": [{"secret": {"secretName": "a"}}]},
+        "Answer key: none. The secret is patience, said the Bearer of bad news to a@b.org.",
+        "{% set eos_token='something' %}{{ messages | sort(key=position) }}",
+        "See https://judge/score?rubric=strict",
+        "org/sk-learn-questions-with-answers",
     ],
 )
-def test_ordinary_settings_stay(settings: dict[str, object]) -> None:
-    assert without_keys(settings) == settings
-
-
-def test_no_example_has_a_key() -> None:
-    files = (Path(__file__).parents[3] / "examples").rglob("*.yaml")
-    texts = [text for text in map(Path.read_text, files) if "\nkind: GVMTrainingJob" in text and "{{" not in text]
-    assert len(texts) > 20
-    assert [key for text in texts for key in keys_in(list(yaml.safe_load_all(text)))] == []
+def test_ordinary_texts_stay(text: str) -> None:
+    assert without_keys(text) == text
 
 
 def test_no_setting_of_the_spec_itself_is_taken_for_a_key() -> None:

@@ -86,7 +86,11 @@ def test_report_and_comparison_show_a_change_but_no_address_and_no_skipped_sft(t
 
 @pytest.mark.parametrize(
     ("name", "before", "now", "is_named"),
-    [("judge", "old_one", "new_one", True), ("api_key", 918273, 645546, True), ("api_key", "k_0ld", "k_n3w", False)],
+    [
+        ("score_key", "old_one", "new_one", True),
+        ("api_key", 918273, 645546, True),
+        ("judge", f"sk-{'0ld' * 8}", f"sk-{'n3w' * 8}", False),
+    ],
 )
 def test_a_model_card_names_a_changed_reward_argument_but_never_its_values(tmp_path, name, before, now, is_named):
     def reward(key):

@@ -5,7 +5,7 @@ from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.environments.chat_format import ChatFormat, Message
 from gvm_tasks.environments.events import Events
 from gvm_tasks.environments.hosted import max_result_characters
-from gvm_tasks.workers.credentials import redacted, secrets
+from gvm_tasks.workers.credentials import keys, redacted
 
 
 class ResultFilter:
@@ -14,8 +14,7 @@ class ResultFilter:
     def __init__(self, spec: JobSpec, chat: ChatFormat, prompt: Prompt) -> None:
         assert spec.environment is not None
         self._spec, self._chat = spec.environment, chat
-        all_secrets = secrets(spec.reward.header_variables)
-        self._secrets = {value: name for value, name in all_secrets.items() if value not in prompt.text}
+        self._secrets = {key: place for key, place in keys(spec).items() if key not in prompt.text}
 
     def apply(self, message: Message, events: Events) -> Message:
         """The message as the policy reads it and the run records it."""
@@ -28,7 +27,7 @@ class ResultFilter:
         masked = redacted(text, leaked).encode(errors="replace").decode()
         if leaked:
             names = ", ".join(sorted(self._secrets[value] for value in leaked))
-            warning = f"*** replaces the value of {names} in what the policy reads; if that is no key, rename it"
+            warning = f"*** replaces a key in what the policy reads, from {names}"
             events.add("result_masked", warning, subject=names)
         elif masked != text:
             events.add("result_masked", "? replaces half a character in a tool's result, which UTF-8 cannot hold")

@@ -4,6 +4,7 @@ import hashlib
 import json
 
 from gvm_api.job_file import changes
+from gvm_api.job_file.copies import public
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_api.spec.affects import Affects
 from gvm_runs.inputs import EvaluationInput
@@ -29,7 +30,9 @@ def evaluation_input(spec: JobSpec, data: EvaluationDataset, problems: Problems)
         [problems.rewards, _scoring_settings(spec)],
     ]
     checksum = hashlib.sha256(_encode(settings)).hexdigest()
-    return EvaluationInput(rows=rows.hexdigest(), settings=checksum, held_out=held_out)
+    record = EvaluationInput(rows=rows.hexdigest(), settings=checksum, held_out=held_out)
+    texts = {"dataset": [dataset.system_prompt, dataset.prompt_template], **_scoring_settings(spec)}
+    return record if public(texts, "spec") == texts else record.hardened()
 
 
 def _scoring_settings(spec: JobSpec) -> dict[str, object]:

@@ -1,27 +1,32 @@
 """Keeps credentials and the addresses of the job's servers out of users' code, and out of its output."""
 
 import os
-from collections.abc import Collection, Iterable
+import re
+from collections.abc import Collection, Iterable, Iterator
 from functools import cache
 from pathlib import Path
 
 import psutil
 
-from gvm_api import env, limits, yaml_format
-from gvm_api.keys import is_key_name, keys_in
+from gvm_api import env
+from gvm_api.job_file.changes import settings
+from gvm_api.job_file.copies import is_argument, texts_in
+from gvm_api.keys import SHORTEST_KEY, is_key_name, known_keys
+from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_api.spec.mirror import is_credential
+from gvm_api.spec.mirror import SECRETS, is_credential
 from gvm_api.spec.teacher import TEACHER_API_KEY
 
+_OWN_KEYS = (env.ALLOCATOR_TOKEN, TEACHER_API_KEY, "WANDB_API_KEY", "MLFLOW_TRACKING_TOKEN", "MLFLOW_TRACKING_PASSWORD")
 _ALWAYS = (
-    *(env.ALLOCATOR_TOKEN, env.ALLOCATOR_URL, env.ROLLOUT_URLS, TEACHER_API_KEY),
+    *(*_OWN_KEYS, env.ALLOCATOR_URL, env.ROLLOUT_URLS),
     *(env.WEIGHTS_HOST, env.WEIGHTS_PORT, env.RENDEZVOUS_HOST, env.RENDEZVOUS_PORT),
-    *(f"WANDB_{name}" for name in ("API_KEY", "IDENTITY_TOKEN_FILE")),
-    *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD", "URI")),
+    *("WANDB_IDENTITY_TOKEN_FILE", "MLFLOW_TRACKING_USERNAME", "MLFLOW_TRACKING_URI"),
 )
 OF_THE_HUB = ("HF_TOKEN", "HUGGING_FACE_HUB_TOKEN")
 """Rewards get these, to load models. Tools and agents do not, because they act on what the policy writes."""
-_SHORTEST_SECRET = 8  # characters; shorter values, such as "true", occur in ordinary text
+_DECLARED_KEY = re.compile(r"(^|_)((API|ACCESS|AUTH)_?(KEY|TOKEN)|PASSWORD)$")
+"""How services name their credentials. Nothing else tells the learner what `envFrom` or a shell has passed to it."""
 
 
 def job_variables(spec: JobSpec) -> tuple[str, ...]:
@@ -34,24 +39,42 @@ def environment(hidden: Collection[str] = ()) -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if name not in (*_ALWAYS, *hidden)}
 
 
-def secrets(also: Collection[str] = ()) -> dict[str, str]:
-    """The name for each value of the variables that are named like keys, or are in `also`, and for the job's keys.
+def keys(spec: JobSpec) -> dict[str, str]:
+    """The texts that are known to be keys, each with its variable or field. A policy reads all others unchanged."""
+    from_secrets = (entry["name"] for entry in spec.learner.env if "secretKeyRef" in (entry.get("valueFrom") or ()))
+    names = {*_OWN_KEYS, *OF_THE_HUB, *SECRETS, *spec.reward.header_variables, *from_secrets}
+    found = [(key, field) for field, _, value in settings(spec) for text in texts_in(value) for key in known_keys(text)]
+    for name, value in _variables():
+        is_key = name in names or _DECLARED_KEY.search(name)
+        found += [(key, name) for key in ([value] if is_key else known_keys(value))]
+    return {key.strip(): place for key, place in found if len(key.strip()) >= SHORTEST_KEY}
 
-    That includes variables which this process has removed since it started, because /proc still shows them.
-    """
-    variables = (*_initial_environment().items(), *os.environ.items())
-    found = [(name, value) for name, value in variables if _holds_key(name) or name in also]
-    written = [("a key in the job", key) for key in _keys_of_job(os.environ.get(env.JOB_FILE))]
-    return {value.strip(): name for name, value in (*written, *found) if len(value.strip()) >= _SHORTEST_SECRET}
+
+def secrets() -> set[str]:
+    """The texts that may be keys, which no message or log shows."""
+    named = (value for name, value in _variables() if _may_hold_key(name))
+    found = (*named, *_secrets_of_job(os.environ.get(env.JOB_FILE)))
+    return {value.strip() for value in found if len(value.strip()) >= SHORTEST_KEY}
 
 
-_holds_key = cache(is_key_name)  # asked for each result of a tool
+_may_hold_key = cache(is_key_name)  # asked for each message
 
 
 @cache
-def _keys_of_job(file: str | None) -> list[str]:
-    text = Path(file).read_text(encoding="utf-8") if file and Path(file).is_file() else ""
-    return keys_in(yaml_format.load_all(text, max_values=2 * limits.MAX_JOB_VALUES))
+def _secrets_of_job(file: str | None) -> list[str]:
+    """The job's keys, the values of its variables, and the texts among its arguments."""
+    if not (file and Path(file).is_file()):
+        return []
+    spec = load_job(Path(file), is_recorded=True, skips_unknown=True).spec
+    names = {entry["name"] for entry in spec.learner.env}
+    arguments = [value for field, _, value in settings(spec) if is_argument(f"spec.{field}")]
+    return [*keys(spec), *texts_in(arguments), *(value for name, value in _variables() if name in names)]
+
+
+def _variables() -> Iterator[tuple[str, str]]:
+    """Also those that this process has removed since it started, because /proc still shows them."""
+    yield from _initial_environment().items()
+    yield from os.environ.items()
 
 
 @cache

@@ -25,7 +25,7 @@ from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source, decided_sets, other_prompts
 from gvm_tasks.prompts.row_record import CONTENT, IS_REMOVED, NUMBER, SOURCE, RowRecord, places
 from gvm_trainer.checkpoints.inputs import RESTORE
-from gvm_trainer.checkpoints.migrations.prompts import with_former_checksum
+from gvm_trainer.checkpoints.migrations.prompts import with_former_checksum, with_former_settings
 from gvm_trainer.records.inputs import training_fingerprints
 
 
@@ -42,6 +42,18 @@ def resumed_prompts(
     Raises:
         SpecError: it cannot continue. The message names the first row that has changed.
     """
+    training, held_out = _with_recorded_rows(spec, run, training, held_out, tokenizer, pins)
+    return training, with_former_settings(run, held_out)
+
+
+def _with_recorded_rows(
+    spec: JobSpec,
+    run: RunDirectory,
+    training: PromptSet,
+    held_out: dict[str, PromptSet],
+    tokenizer: PreTrainedTokenizerBase,
+    pins: RunPins,
+) -> tuple[PromptSet, dict[str, PromptSet]]:
     training = with_former_checksum(spec, run, training, tokenizer, pins)
     if training.former_checksum is not None or (saved := _newest_state(run)) is None:
         return training, held_out

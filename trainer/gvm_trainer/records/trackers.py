@@ -17,8 +17,8 @@ from typing import Any, Protocol
 
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
+from gvm_api.job_file.copies import public
 from gvm_api.spec import GVMTrainingJob
-from gvm_host.redaction import without_secrets
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import replace_text
 from gvm_runs.rewind import annotation_of
@@ -212,7 +212,7 @@ def _leaves(nested: Mapping[str, Any], separator: str) -> Iterator[tuple[str, An
 
 def public_settings(job: GVMTrainingJob) -> dict[str, Any]:
     """The spec without anything that may contain a secret."""
-    spec = without_secrets(job.spec.model_dump(mode="json", by_alias=True, exclude_none=True))
+    spec = public(job.spec.model_dump(mode="json", by_alias=True, exclude_none=True), "spec")
     return {
         section: {key: value for key, value in part.items() if key not in _PRIVATE} if isinstance(part, dict) else part
         for section, part in spec.items()

@@ -231,7 +231,7 @@ def test_the_learner_masks_keys_that_a_tool_finds_elsewhere(tools: Player, tmp_p
     ("turn", "event", "words"),
     [
         (call("python", code="'x' * 600"), "result_cut", "raise environment.maxToolResultTokens"),
-        (call("python", code="os.environ['SEARCH_API_KEY']"), "result_masked", "the value of SEARCH_API_KEY"),
+        (call("python", code="os.environ['SEARCH_API_KEY']"), "result_masked", "from SEARCH_API_KEY"),
         ('<tool_call>\n{"name": "add", "arguments": {step: 1}}\n</tool_call>', "call_unread", "looks like a call"),
     ],
 )

@@ -67,5 +67,5 @@ def test_new_is_refused_if_the_mirror_cannot_be_read(tmp_path, started):
 
 def test_the_job_of_a_mirror_does_not_run_without_its_keys(tmp_path, started):
     job = job_with_mirror(f"file://{tmp_path}/store", learner={"env": [{"name": "JUDGE_KEY", "value": "(hidden)"}]})
-    assert "spec.learner.env: has (hidden) in place of a key" in gvm_run(tmp_path, job).stderr
+    assert "spec.learner.env: has (hidden) in place of a value" in gvm_run(tmp_path, job).stderr
     assert started == []

@@ -62,6 +62,15 @@ def with_former_checksum(
     return training
 
 
+def with_former_settings(run: RunDirectory, held_out: dict[str, PromptSet]) -> dict[str, PromptSet]:
+    """The sets with the checksums of settings that the run's scores name. Up to release 0.13.0, none was hardened."""
+    inputs, kept = _recorded(run)[2], dict(held_out)
+    for name, before in inputs.evaluation.items() if inputs else ():
+        if name in kept and (record := kept[name].record) and record.has_settings_of(before):
+            kept[name] = replace(kept[name], record=record.model_copy(update={"settings": before.settings}))
+    return kept
+
+
 def _recorded(run: RunDirectory) -> tuple[int, str, RunInputs | None]:
     for checkpoint in reversed(run.find_checkpoints().values()):
         with suppress(OSError, ValueError, AttributeError):  # the checkpoint's checksums show the damage
