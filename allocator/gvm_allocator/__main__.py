@@ -37,7 +37,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     store = open_store(RunDirectory(run_dir).database)
     try:
-        app = create_app(store, token, run_dir=run_dir, namespace=os.environ.get(env.NAMESPACE) or "default")
+        namespace = os.environ.get(env.NAMESPACE) or "default"
+        app = create_app(store, token, page_token=os.environ.get(env.PAGE_TOKEN), run_dir=run_dir, namespace=namespace)
         config = uvicorn.Config(
             app,
             host=env.require(env.HOST),

@@ -57,6 +57,7 @@ def create_app(
     store: Store,
     token: Tokens,
     *,
+    page_token: str | None = None,
     run_dir: Path | None = None,
     namespace: str = "default",
     max_body_bytes: int = 64 * 2**20,
@@ -66,6 +67,7 @@ def create_app(
     Args:
         store: the database of jobs; the caller closes it.
         token: the bearer token of all jobs, or one for each job's name.
+        page_token: a further token that only reads.
         run_dir: the run directory shown on the live page. Without one, the page only shows progress.
         namespace: value of the metrics' namespace label.
         max_body_bytes: larger request bodies are rejected with 413. Snapshots may be `_SNAPSHOT` times as large.
@@ -74,7 +76,7 @@ def create_app(
         ValueError: a token is empty.
     """
     challenges = Challenges()
-    bearer = Bearer(token, challenges)
+    bearer = Bearer(token, challenges, page_token)
     # A body without a content type is accepted as JSON. Forms on other sites cannot send the token.
     app = FastAPI(
         title="GVM allocator", version="1", redirect_slashes=False, strict_content_type=False, lifespan=_many_threads

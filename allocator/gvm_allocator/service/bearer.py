@@ -12,16 +12,17 @@ Tokens = str | Mapping[str, str]
 
 
 class Bearer:
-    """Accepts requests that carry the job's token. To read (GET), its read token or a proof of either is enough.
+    """Accepts requests that carry the job's token. To read (GET), a read token or a proof of any is enough.
 
     Raises:
         ValueError: a token is empty.
     """
 
-    def __init__(self, tokens: Tokens, challenges: Challenges) -> None:
+    def __init__(self, tokens: Tokens, challenges: Challenges, page_token: str | None = None) -> None:
         if not tokens or not (isinstance(tokens, str) or all(tokens.values())):
             raise ValueError("the bearer token is empty; set GVM_ALLOCATOR_TOKEN to a random string")
         self._tokens, self._challenges = tokens, challenges
+        self._page_tokens = [page_token] if page_token else []
 
     def __call__(self, job: str, request: Request) -> None:
         """Check one job's request.
@@ -48,8 +49,8 @@ class Bearer:
         scheme, _, presented = request.headers.get("authorization", "").partition(" ")
         accepted = [expected]
         if request.method == "GET":
-            reader = read_token(expected)
-            accepted += [reader, *self._challenges.proofs(reader), *self._challenges.proofs(expected)]
+            accepted += [read_token(expected), *self._page_tokens]
+            accepted += [proof for token in accepted for proof in self._challenges.proofs(token)]
         is_right = any(secrets.compare_digest(presented.encode(), token.encode()) for token in accepted)
         return scheme.lower() == "bearer" and bool(expected) and is_right
 

@@ -19,7 +19,6 @@ from gvm_api.load import InvalidJobError
 from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
-from gvm_api.tokens import read_token
 from gvm_api.wording import counted
 from gvm_cli.records import local_runs
 from gvm_cli.run import ports, processes, temporary
@@ -110,7 +109,7 @@ class LocalRun:
     @property
     def page_url(self) -> str:
         """The live page. The token only reads, and is in the fragment, which browsers do not send."""
-        return f"{self._layout.site.allocator_url}/#token={read_token(self.address.token)}"
+        return f"{self._layout.site.allocator_url}/#token={self.address.read_token}"
 
     def interrupted_message(self) -> str:
         """What to do about a run that was interrupted."""
@@ -243,6 +242,8 @@ class LocalRun:
         variables = {"TMPDIR": self._temporary.name, **variables}
         if name.startswith(names.LEARNER):
             variables[env.LEARNER_ID] = self._reports.learner_id
+        if name == names.ALLOCATOR:
+            variables[env.PAGE_TOKEN] = self.address.read_token
         try:
             self.running[name] = processes.start(name, command, variables, log=self._files.log(name))
         except OSError as error:

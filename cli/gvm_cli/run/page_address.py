@@ -8,16 +8,21 @@ import os
 import secrets
 from pathlib import Path
 
+from pydantic import Field
+
 from gvm_api.base import Contract
 from gvm_cli.run.ports import Reservation
 from gvm_runs.directory import replace_file
 
 
 class PageAddress(Contract):
-    """The allocator's port and token."""
+    """The allocator's port and tokens."""
 
     port: int
-    token: str
+    read_token: str
+    """The page's token, which changes nothing."""
+    token: str = Field(default_factory=lambda: secrets.token_urlsafe(24), exclude=True)
+    """The job's own token. It is never stored, because the job's code can read the user's files."""
 
 
 def take_address(former: PageAddress | None, reservation: Reservation) -> PageAddress:
@@ -27,7 +32,7 @@ def take_address(former: PageAddress | None, reservation: Reservation) -> PageAd
     """
     if former is not None and reservation.take(former.port):
         return former
-    return PageAddress(port=reservation.take_any(), token=secrets.token_urlsafe(24))
+    return PageAddress(port=reservation.take_any(), read_token=secrets.token_hex(32))
 
 
 def recall_address(run_dir: Path) -> PageAddress | None:

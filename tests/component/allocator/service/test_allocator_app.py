@@ -41,7 +41,7 @@ def caller(app: FastAPI) -> Call:
 
 @pytest.fixture
 def call(store: Store) -> Call:
-    call = caller(create_app(store, "secret"))
+    call = caller(create_app(store, "secret", page_token="page"))
     assert call("PUT", "/v1/jobs/sums", json={"allocation": ALLOCATION}).status_code == 200
     return call
 
@@ -368,8 +368,9 @@ def test_a_wrong_token_is_refused_before_the_body_is_read(call: Call) -> None:
     assert call("PUT", "/v1/jobs/sums/snapshot", content=b"no JSON").status_code == 422
 
 
-def test_read_token_allows_reads_but_not_writes(call: Call) -> None:
-    reader = {"Authorization": f"Bearer {read_token('secret')}"}
+@pytest.mark.parametrize("token", [read_token("secret"), "page"])
+def test_read_token_allows_reads_but_not_writes(call: Call, token: str) -> None:
+    reader = {"Authorization": f"Bearer {token}"}
     ledger = call("GET", "/v1/jobs/sums/ledger").json()
     assert call("GET", "/v1/jobs/sums/ledger", headers=reader).json() == ledger
     for method, path, body in (("POST", "observations", observation()), ("PUT", "progress", {"phase": "Running"})):
@@ -378,8 +379,8 @@ def test_read_token_allows_reads_but_not_writes(call: Call) -> None:
     assert call("GET", "/v1/jobs/sums/ledger").json() == ledger
 
 
-@pytest.mark.parametrize("token", ["secret", read_token("secret")])
-def test_a_pages_proof_of_either_token_allows_reads_but_not_writes(call: Call, token: str) -> None:
+@pytest.mark.parametrize("token", ["secret", read_token("secret"), "page"])
+def test_a_pages_proof_of_any_token_allows_reads_but_not_writes(call: Call, token: str) -> None:
     challenge = call("GET", "/healthz").headers["Gvm-Challenge"]
     proof = hmac.digest(token.encode(), f"page {challenge}".encode(), "sha256").hex()
     page = {"Authorization": f"Bearer {proof}"}

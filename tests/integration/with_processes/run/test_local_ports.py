@@ -106,13 +106,25 @@ def test_a_page_whose_port_is_taken_gets_another_port_and_another_token(tmp_path
     with socket.create_server(("127.0.0.1", first.address.port)):
         moved = resumed(first)
         assert moved.address.port != first.address.port
-        assert moved.address.token != first.address.token
+        assert moved.address.read_token != first.address.read_token
         assert moved.execute().phase == "Succeeded"
 
 
 def test_the_address_is_kept_outside_the_run_and_only_for_its_user(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    remember_address(tmp_path / "run", address := PageAddress(port=20001, token="s3cret"))
-    assert (recall_address(tmp_path / "run"), recall_address(tmp_path / "other")) == (address, None)
+    remember_address(tmp_path / "run", address := PageAddress(port=20001, read_token="s3cret"))
+    recalled = recall_address(tmp_path / "run")
+    assert (recalled.port, recalled.read_token, recall_address(tmp_path / "other")) == (20001, "s3cret", None)
+    assert recalled.token != address.token
     (file,) = (path for path in tmp_path.rglob("*") if path.is_file())
     assert (file.parent, file.stat().st_mode & 0o777) == (tmp_path / "state/gvm/pages", 0o600)
+    assert address.token not in file.read_text()
+
+
+def test_a_resumed_run_s_job_is_not_among_its_logs_and_is_gone_at_its_end(tmp_path: Path) -> None:
+    job = job_of(learner="import os; print(open(os.environ['GVM_JOB_FILE']).name)")
+    local_runs.write_job(tmp_path, job)
+    (tmp_path / "checkpoints/iteration-000001").mkdir(parents=True)
+    run_of(job, tmp_path).execute()
+    assert (tmp_path / "logs/learner-0.log").read_text().strip() == str(tmp_path / "next_job.yaml")
+    assert list(tmp_path.rglob("*.yaml")) == [tmp_path / "job.yaml"]

@@ -16,7 +16,6 @@ from local_runs import ALLOCATOR, ATTEMPT, FOREVER, job_of, log, manifest, run_o
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.progress import Progress, Waiting
 from gvm_api.status import JobProgress, JobStatus, MeanReward
-from gvm_api.tokens import read_token
 from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
 
@@ -334,7 +333,7 @@ def test_prometheus_finds_every_process_that_serves_figures_while_the_run_lasts(
     assert len(set(addresses)) == 4
     # The first learner was told the port under which it is announced.
     assert f"seen-{addresses[3].partition(':')[2]}" in [path.name for path in seen]
-    assert run.page_url == f"http://{addresses[0]}/#token={read_token(run.address.token)}"
+    assert run.page_url == f"http://{addresses[0]}/#token={run.address.read_token}"
     assert not (tmp_path / "targets.json").exists()
 
 
