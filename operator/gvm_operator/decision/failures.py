@@ -11,7 +11,7 @@ from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import conditions, nodes
+from gvm_operator.decision import conditions, nodes, server_release
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -24,6 +24,7 @@ from gvm_operator.decision.observed import (
     phase_of,
     runs,
     stamp,
+    volume_name,
     was_rejected,
 )
 from gvm_operator.decision.reasons import (
@@ -39,7 +40,7 @@ from gvm_operator.decision.reasons import (
     unreachable_node_trouble,
 )
 
-_DELETED = "Deleted"
+_DELETED, _VANISHED = "Deleted", "Vanished"
 DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED, SERVERS_CRASHING)
 """Reasons for which a learner that ran has ended through no fault of its own."""
 FATAL = {prefix.partition(":")[0]: prefix for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE)}
@@ -160,6 +161,30 @@ def with_silence(observed: Observed, job: GVMTrainingJob) -> Observed:
     message = f"the learner {silent[1].message} (runPolicy.restartAfterSilenceSeconds)"
     failed = LearnerFailure(
         attempt=attempt, time=stamp(observed.now), reason=SILENT, message=message, node=silent[1].node
+    )
+    return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
+
+
+def with_vanished_learner(observed: Observed, job: GVMTrainingJob) -> Observed:
+    """The state in which a learner is recorded as failed if Kubernetes removed its Job while no operator was there.
+
+    Only the allocator knows whether it had finished. If that does not answer, the end is reported but not counted.
+    """
+    progress, attempt = observed.progress, observed.attempt
+    recorded = observed.status.last_failure
+    is_known = (recorded is not None and recorded.attempt == attempt) or (progress and progress.phase == "Succeeded")
+    if is_known or not server_release.has_expired(observed, job):
+        return observed
+    message = (
+        "the learner ended while no operator was there, and Kubernetes has removed its pods; their logs are in "
+        f"{volume_name(job)}: {job.metadata.name}/logs"
+    )
+    failed = LearnerFailure(
+        attempt=attempt,
+        time=stamp(observed.now),
+        reason=_VANISHED,
+        message=message,
+        disruption=progress is None or bool(observed.progress_error),
     )
     return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
 

@@ -44,6 +44,7 @@ def decide(
     """The next step of a job that has not ended. `request` is None if it runs without a queue."""
     job = acceptance.job
     assert job is not None
+    observed = failures.with_vanished_learner(observed, job)
     observed = failures.with_silence(observed, job)
     observed = failures.with_crashing_servers(observed, job)
     learner = gang(observed, job)

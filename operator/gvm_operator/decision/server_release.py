@@ -9,9 +9,10 @@ from collections.abc import Sequence
 
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
+from gvm_operator.decision import conditions
 from gvm_operator.decision.actions import Action, Delete, Patch
 from gvm_operator.decision.adoption import owner_reference
-from gvm_operator.decision.observed import Manifest, Observed, is_finished, is_leaving
+from gvm_operator.decision.observed import Manifest, Observed, condition_of, is_active, is_finished, is_leaving, role_of
 
 TIME_TO_LIVE = "ttlSecondsAfterFinished"
 SECONDS = 30
@@ -36,6 +37,24 @@ def actions(observed: Observed, job: GVMTrainingJob, planned: Sequence[Action]) 
         *(patch for deployment in servers for patch in _owner_update(deployment, owner or observed.job)),
         *(patch for learner in learners for patch in _time_to_live_update(learner, is_owner=learner is owner)),
     ]
+
+
+def has_expired(observed: Observed, job: GVMTrainingJob) -> bool:
+    """Whether the learner's Job has gone with its servers, although it had running pods when an operator last looked.
+
+    An operator that is there sees the pods stop if somebody deletes their Job, and its status says so.
+    """
+    last_seen, current = observed.status.role(names.LEARNER), observed.learner_jobs.get(observed.attempt)
+    running = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING)
+    was_stopping = running is None or running.reason == "Stopping" or observed.stopped_learner is not None
+    if was_stopping or not (last_seen.desired and last_seen.ready) or job.spec.rollout.colocate:
+        return False
+    if observed.pods_of(names.LEARNER, attempt=observed.attempt):  # they show what has happened
+        return False
+    if current is not None:  # it stays until its servers have stopped
+        return is_leaving(current) and TIME_TO_LIVE in current["spec"] and condition_of(current, "Failed") is not None
+    has_pods = any(map(is_active, observed.learners_of(observed.attempt)))
+    return not has_pods and [role_of(child) for child in observed.of_kind("Deployment")] == [names.ALLOCATOR]
 
 
 def _owner_update(deployment: Manifest, owner: Manifest) -> list[Action]:
