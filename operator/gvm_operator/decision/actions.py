@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from gvm_operator.children.manifests import WORKLOADS
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Create:
@@ -53,6 +55,13 @@ def deletions(children: Sequence[dict[str, Any]]) -> list[Action]:
         for child in children
         if "deletionTimestamp" not in child["metadata"]
     ]
+
+
+def makes_pods(action: Action) -> bool:
+    """Whether an action leads to pods from a new template."""
+    if isinstance(action, Create):
+        return action.manifest["kind"] in WORKLOADS
+    return isinstance(action, Patch) and action.kind in WORKLOADS and "template" in action.change.get("spec", ())
 
 
 def describe(action: Action) -> str:

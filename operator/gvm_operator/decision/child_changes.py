@@ -3,6 +3,7 @@
 Children are otherwise left alone, so a new version of the operator restarts nothing. If a learner has to be restarted,
 servers and allocator get the images of its version too, because the protocol between them may have changed, unless the
 job names the learner's image itself. What an admission webhook has made of an image does not count as a change.
+NetworkPolicies are brought up to date whenever the job gets new pods, which may need other connections.
 """
 
 from collections.abc import Sequence
@@ -16,14 +17,26 @@ from gvm_operator.children.placement import followers
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.decision import adoption, migrations, nodes
 from gvm_operator.decision.acceptance import job_in
-from gvm_operator.decision.actions import Action, Create, Delete, Patch
+from gvm_operator.decision.actions import Action, Create, Delete, Patch, makes_pods
 from gvm_operator.decision.gang import Gang, stop
 from gvm_operator.decision.observed import Manifest, Observed, role_of
+
+_POLICY = "NetworkPolicy"
 
 
 def actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Sequence[Manifest]) -> list[Action]:
     """What brings the job's children closer to the `wanted` ones."""
-    return [action for manifest in wanted for action in _child_actions(observed, job, learner, manifest)]
+    changes = [action for manifest in wanted for action in _child_actions(observed, job, learner, manifest)]
+    return [*_policy_updates(observed, wanted), *changes] if any(map(makes_pods, changes)) else changes
+
+
+def _policy_updates(observed: Observed, wanted: Sequence[Manifest]) -> list[Action]:
+    rules = {each["metadata"]["name"]: each["spec"]["ingress"] for each in wanted if each["kind"] == _POLICY}
+    return [
+        Patch(kind=_POLICY, name=name, change={"spec": {"ingress": ingress}})
+        for name, ingress in rules.items()
+        if (policy := observed.child(_POLICY, name)) is not None and policy["spec"].get("ingress") != ingress
+    ]
 
 
 def _child_actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Manifest) -> list[Action]:

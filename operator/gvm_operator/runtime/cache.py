@@ -20,6 +20,7 @@ _ObjectKey = tuple[str, str]
 _SPEC_KEPT = {
     "Deployment": ("replicas",),
     "Job": ("completions", "suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished"),
+    "NetworkPolicy": ("ingress",),
     "PersistentVolumeClaim": ("accessModes", "resources", "storageClassName"),
     "Pod": ("nodeName",),
     "Workload": ("priorityClassRef", "priority", "queueName", "active", "maximumExecutionTimeSeconds"),

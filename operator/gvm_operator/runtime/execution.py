@@ -10,7 +10,7 @@ from gvm_api.spec import KIND
 from gvm_api.status import JobStatus
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
-from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, Refusal
+from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, Refusal, makes_pods
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import job_uid_in
 
@@ -47,7 +47,7 @@ class Executor:
         done, lacks_dependency = ActionResults(), False
         for action in actions:
             created_kind = action.manifest["kind"] if isinstance(action, Create) else ""
-            if created_kind in unknown_kinds or (created_kind in WORKLOADS and lacks_dependency):
+            if created_kind in unknown_kinds or (lacks_dependency and makes_pods(action)):
                 continue
             try:
                 if (seen := self._perform(action)) is not None:
@@ -55,7 +55,7 @@ class Executor:
             except ClusterError as error:
                 is_for_good = error.code in (400, 422)
                 lacks_dependency |= bool(created_kind) and (created_kind not in WORKLOADS or is_for_good)
-                lacks_dependency |= _is_job_file(action)
+                lacks_dependency |= isinstance(action, Patch) and action.kind in ("ConfigMap", "NetworkPolicy")
                 done.refusals.append(Refusal(action=action, cause=str(error)))
                 if not error.is_refusal:
                     done.error = error
@@ -131,10 +131,6 @@ class Executor:
                 "exists and does not belong to this job; delete it, unless a job of the same name is being deleted"
             )
         raise ClusterError(409, "NotOurs", message) from error
-
-
-def _is_job_file(action: Action) -> bool:
-    return isinstance(action, Patch) and action.kind == "ConfigMap"
 
 
 def status_patch(status: JobStatus) -> Manifest:
