@@ -273,7 +273,7 @@ class Fleet:
         self._last_failure = f"rollout server {server.url}: {cause}"
         if server.retry_at <= now:
             server.num_failures += 1
-            pause = self._cool_down_seconds * 2 ** (server.num_failures - 1)
+            pause = self._cool_down_seconds * 2 ** min(server.num_failures - 1, 20)  # or it would overflow
             server.retry_at = now + min(pause, MAX_COOL_DOWN_SECONDS)
         if self._failing_since is None and not self.is_healthy():
             self._failing_since = now

@@ -8,6 +8,7 @@ import httpx
 import pytest
 from rollout_servers import (
     A,
+    B,
     Handler,
     Servers,
     assert_each_once,
@@ -50,6 +51,18 @@ def test_an_outage_ends_in_an_error_that_names_server_and_cause() -> None:
         match=f"sampling has been waiting .* for 61 s .*{A}.; last error: .*{A}: ConnectError: refused",
     ):
         fleet.seconds_to_wait()
+
+
+def test_a_server_may_fail_for_a_day_beside_one_that_works() -> None:
+    now = 0.0
+    fleet = Fleet(concurrency=64, cool_down_seconds=1.0, outage_seconds=60, clock=lambda: now)
+    fleet.update([A, B])
+    broken, _ = fleet.pick_room(1, 1, url=A)
+    while now < 86400:
+        fleet.record_failure(broken, "ConnectError: refused")
+        assert 0 < broken.retry_at - now <= 15
+        assert fleet.seconds_to_wait() == 1
+        now = broken.retry_at
 
 
 def test_healthy_server_takes_over_the_share_of_a_server_that_is_down() -> None:
