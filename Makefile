@@ -26,7 +26,7 @@ REAL_SHAPES := tests/integration/test_real_shapes.py
 # The slow tests write models of many gigabytes. Only the files of a failed test are kept.
 TIDY := -o tmp_path_retention_policy=failed
 
-.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e release-check release-golden clean help
+.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e soak release-check release-golden clean help
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -156,6 +156,15 @@ chaos: $(READY) ## kill and freeze processes of runs, interrupt judge and store,
 
 e2e: $(READY) ## the whole product on a cluster: container images, chart, kubectl apply (CLUSTER=folder of up, kubeconfig, build-image)
 	$(BIN)/python tests/e2e/run.py
+
+# The commit of the last release, which is set after each one.
+PREVIOUS ?= 6af411b7
+MINUTES ?= 60
+
+soak: $(READY) ## train in real pods for MINUTES=60, through an upgrade and kills, in kubectl's current context (images as for deploy)
+	$(BIN)/python tests/e2e/soak.py --previous='$(PREVIOUS)' --minutes='$(MINUTES)' --registry='$(REGISTRY)' \
+		--cluster='$(abspath $(CLUSTER))' --platform='$(PLATFORM)' --builder='$(BUILDER)' --build-flags='$(BUILD_FLAGS)' \
+		--torch-index='$(TORCH_INDEX)' $(SOAK_FLAGS)
 
 release-check: $(READY) ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
 	$(BIN)/python tests/release/run.py

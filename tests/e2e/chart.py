@@ -35,17 +35,29 @@ def tidied() -> Iterator[Path]:
 
 def install(folder: Path, *options: str) -> None:
     """Build the images and install the chart, with the code of `make deploy`."""
+    prepare(folder)
+    deploy(folder, *options)
+
+
+def prepare(folder: Path, **more_values: object) -> None:
+    """Create the namespaces, and write the chart's values into `folder`."""
     has_definition = bool(run("kubectl", "get", "crd", "gvmtrainingjobs.gvm.rlhflow.dev", "--ignore-not-found"))
     values = {
         "crds": {"enabled": not has_definition, "keep": False},
         "settings": {"progressSeconds": 2},
+        **more_values,
     }
     for namespace in (NAMESPACE, SYSTEM):
         run("kubectl", "create", "namespace", namespace)
         run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
     run("kubectl", "apply", "-n", NAMESPACE, "-f", "-", stdin=LIMITS)
     (folder / "values.json").write_text(json.dumps(values))
-    deployment_tool("deploy", f"--namespace={NAMESPACE}", f"--values={folder / 'values.json'}", "--cuda=0", *options)
+
+
+def deploy(folder: Path, *options: str, source: Path = ROOT) -> None:
+    """Install the release whose code is in `source`, or upgrade to it, with the values in `folder`."""
+    values = f"--values={folder / 'values.json'}"
+    deployment_tool("deploy", f"--namespace={NAMESPACE}", values, "--cuda=0", *options, source=source)
 
 
 def uninstall() -> None:
@@ -53,10 +65,10 @@ def uninstall() -> None:
     deployment_tool("undeploy")
 
 
-def deployment_tool(action: str, *options: str) -> None:
+def deployment_tool(action: str, *options: str, source: Path = ROOT) -> None:
     """Run what `make deploy` and `make undeploy` run, on the tests' release."""
     command = [sys.executable, "-m", "tools.deploy", action, f"--release={RELEASE}", f"--operator-namespace={SYSTEM}"]
-    assert subprocess.call([*command, *options], cwd=ROOT, stdout=sys.stderr) == 0, f"make {action} has failed"
+    assert subprocess.call([*command, *options], cwd=source, stdout=sys.stderr) == 0, f"make {action} has failed"
 
 
 def leftovers() -> list[str]:

@@ -1,0 +1,35 @@
+"""The rule by which `make soak` judges a series."""
+
+import runpy
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+GROWTH = runpy.run_path(str(Path(__file__).parents[2] / "e2e/growth.py"))
+TIME = np.linspace(0, 1, 200)
+
+
+def share_that_grows(truth):
+    """Of runs on a node whose other pods take up to half of the processor, in bursts."""
+    generator = np.random.default_rng(0)
+    loads = [np.repeat(generator.choice([1, 1, 1.5, 2], 40), 5) * generator.uniform(1, 1.05, 200) for _ in range(200)]
+    return np.mean([GROWTH["keeps_growing"](list(truth * load), 0.1) for load in loads])
+
+
+@pytest.mark.parametrize("truth", [np.ones(200), np.minimum(1 + 10 * TIME, 2)])
+def test_load_and_warming_up_rarely_pass_for_growth(truth):
+    assert share_that_grows(truth) < 0.05
+
+
+def test_a_single_step_is_no_growth():
+    assert not GROWTH["keeps_growing"](list(1.0 + (TIME > 0.6)), 0.0)
+
+
+def test_steady_growth_is_found_under_load():
+    assert share_that_grows(1 + TIME) > 0.8
+
+
+def test_too_few_values_are_not_judged():
+    with pytest.raises(ValueError, match="too few"):
+        GROWTH["keeps_growing"]([1, 2, 3], 0.3)
