@@ -21,7 +21,7 @@ import pytest
 import yaml
 from aiohttp import web
 
-from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES, _path, connect
+from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES, Cluster, _path, connect
 from gvm_operator.runtime import handlers
 
 WATCHED = {"GVMTrainingJob", *CHILD_KINDS} - {"PodDisruptionBudget"}
@@ -67,7 +67,7 @@ class FakeApi:
     """Discovery, listings and watches; `tell` sends an event to those who watch a kind."""
 
     def __init__(self, objects: dict[str, list[str]]) -> None:
-        self.objects = objects
+        self.objects, self.token = objects, "t"
         self.requests: list[tuple[str, str, dict[str, str]]] = []
         self.watchers: dict[str, asyncio.Queue[dict[str, Any]]] = {}
         self.loop: asyncio.AbstractEventLoop
@@ -77,6 +77,11 @@ class FakeApi:
         said = {"type": event, "object": self.manifest(kind, name)}
         self.loop.call_soon_threadsafe(self.watchers[kind].put_nowait, said)
 
+    def end_watches(self) -> None:
+        ended, self.watchers = self.watchers, {}
+        for queue in ended.values():
+            self.loop.call_soon_threadsafe(queue.put_nowait, {})
+
     def manifest(self, kind: str, name: str) -> dict[str, Any]:
         metadata = {"name": name, "namespace": "ml", "uid": f"uid-{kind}-{name}", "resourceVersion": "5"}
         return {"apiVersion": split(kind)[0], "kind": kind, "metadata": {**metadata, "labels": {LABEL: "a"}}}
@@ -84,6 +89,8 @@ class FakeApi:
     async def answer(self, request: web.Request) -> web.StreamResponse:
         path = request.path.strip("/")
         self.requests.append((request.method, path, dict(request.query)))
+        if request.headers["Authorization"] != f"Bearer {self.token}":
+            return web.json_response({"kind": "Status", "code": 401, "message": "expired"}, status=401)
         versions = {split(kind)[0] for kind in SERVED}
         if path == "api":
             return web.json_response({"versions": ["v1"]})
@@ -122,9 +129,9 @@ class FakeApi:
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         await response.prepare(request)
         queue = self.watchers.setdefault(kind, asyncio.Queue())
-        while True:
-            event = await queue.get()
+        while event := await queue.get():
             await response.write(json.dumps(event).encode() + b"\n")
+        return response
 
 
 @contextmanager
@@ -220,6 +227,25 @@ def test_controller_receives_existing_added_modified_and_deleted_objects(kubecon
     assert {method for method, *_ in api.requests} == {"GET"}, "kopf leaves no annotation and no finalizer"
     looked_at = {path for _, path, query in api.requests if "watch" in query}
     assert looked_at == {_path(kind, "") for kind in WATCHED}
+
+
+def test_watches_and_requests_go_on_whenever_their_token_is_replaced(kubeconfig: Path) -> None:
+    api, controller = FakeApi({}), FakeController()
+
+    async def story() -> None:
+        await until(lambda: api.watchers.keys() == WATCHED)
+        cluster = Cluster(connect())
+        for token in ("second", "third"):
+            assert cluster.list("Pod").items == []
+            kubeconfig.write_text(kubeconfig.read_text().replace(f"token: {api.token}", f"token: {token}"))
+            api.token = token
+            api.end_watches()
+            await until(lambda: api.watchers.keys() == WATCHED)
+        assert cluster.list("Pod").items == []
+        api.tell("ADDED", "Pod", "new")
+        await until(lambda: "saw Pod new" in controller.said)
+
+    run(kubeconfig, api, controller, story, clusterwide=True)
 
 
 def test_watches_are_limited_to_job_children_in_the_configured_namespaces(kubeconfig: Path) -> None:
