@@ -59,6 +59,8 @@ class Life(RuleBasedStateMachine):
         self.operators = [make_operator(self.cluster) for _ in range(num_operators)]
         self.ended = ""
         self.log_at_end = 0
+        self.may_have_succeeded: set[int] = set()
+        """The attempts whose end neither an operator nor the allocator could tell."""
         self.renewed: list[str] = []
         patch = self.cluster.patch
 
@@ -213,9 +215,12 @@ class Life(RuleBasedStateMachine):
 
     @invariant()
     def no_more_gangs_than_allowed(self) -> None:
-        if self.cluster.names("GVMTrainingJob"):
-            assert self.cluster.status().get("restarts", 0) <= self.limit
-        allowed = {f"a-learner-{attempt}" for attempt in range(self.limit + 1)}
+        status = self.cluster.status() if self.cluster.names("GVMTrainingJob") else {}
+        if (failure := status.get("lastFailure", {})).get("reason") == "Vanished" and failure["disruption"]:
+            self.may_have_succeeded.add(failure["attempt"])
+        limit = self.limit + len(self.may_have_succeeded)
+        assert status.get("restarts", 0) <= limit
+        allowed = {f"a-learner-{attempt}" for attempt in range(limit + 1)}
         assert {line.split()[-1] for line in self.cluster.log if line.startswith("create Job a-learner")} <= allowed
 
     @invariant()
