@@ -55,9 +55,10 @@ class HubData:
             try:
                 self._open(data.path, commit)
             except Exception as error:  # includes the errors of the hub's HTTP library
-                is_cached = is_complete.exists() or (constants.HF_HUB_OFFLINE and folder.exists())
-                if as_transient(error) is None or not is_cached:
+                if as_transient(error) is None or not (is_complete.exists() or constants.HF_HUB_OFFLINE):
                     raise
+                if not is_complete.exists():
+                    _require_all_files(data, folder)
                 self._open(str(folder), None)
             else:
                 if os.access(folder, os.W_OK):
@@ -107,6 +108,20 @@ class HubData:
             dataset = builder.as_dataset(self._data.split)
         tables = dataset.with_format("arrow").iter(batch_size=2**12)
         return batch_rows((batch for table in tables for batch in table.to_batches()), dataset.features.arrow_schema)
+
+
+def _require_all_files(data: DataSpec, snapshot: Path) -> None:
+    """Raise ValueError unless the cache has every file that the hub has listed for this commit."""
+    from huggingface_hub import get_cached_repo_tree
+    from huggingface_hub.errors import CachedRepoTreeNotFoundError
+
+    fix = f"run hf download {data.path} --repo-type dataset --revision {snapshot.name} with a network"
+    try:
+        files = get_cached_repo_tree(data.path, repo_type="dataset", revision=snapshot.name)
+    except CachedRepoTreeNotFoundError:
+        raise ValueError(f"nothing shows that the cache has all its files, so {fix}") from None
+    if missing := [file.path for file in files if not (snapshot / file.path).exists()]:
+        raise ValueError(f"the cache lacks {missing[0]}, so {fix}") from None
 
 
 def has_plain_text(builder: Any, files: Iterable[PurePath]) -> bool:

@@ -11,7 +11,7 @@ import yaml
 from datasets import ClassLabel, Dataset, Features
 from earlier_releases import as_written_by_0_12_0
 from flaky_hub import FlakyHub
-from huggingface_hub import HfFileSystem
+from huggingface_hub import HfFileSystem, hf_hub_download, snapshot_download
 from tests.support.lab import stand_ins
 
 from gvm_api.outages import Outage, OutageError
@@ -117,13 +117,23 @@ def test_a_download_stands_in_for_a_hub_that_is_down_but_not_for_one_that_refuse
         assert answers(pinned) == ANSWERS
 
 
-def test_offline_a_download_is_used(data_hub, tmp_path, monkeypatch) -> None:
-    publish(data_hub, tmp_path, {"train.csv": TABLE})
-    assert answers() == ANSWERS
+@pytest.mark.parametrize(
+    ("download", "fault"),
+    [
+        (answers, ""),
+        (lambda: snapshot_download(ID, repo_type="dataset"), ""),
+        (lambda: snapshot_download(ID, repo_type="dataset", ignore_patterns="*1.csv"), "lacks train-1.csv"),
+        (lambda: hf_hub_download(ID, "train-0.csv", repo_type="dataset"), "nothing shows that the cache has all"),
+    ],
+)
+def test_offline_only_a_complete_download_is_used(data_hub, tmp_path, monkeypatch, download, fault) -> None:
+    publish(data_hub, tmp_path, {"train-0.csv": TABLE, "train-1.csv": TABLE})
+    download()
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
     monkeypatch.setattr("datasets.config.HF_HUB_OFFLINE", True)
 
-    assert answers() == ANSWERS
+    with pytest.raises(ValueError, match=f"{fault}.* run hf download {ID} ") if fault else nullcontext():
+        assert answers() == ANSWERS * 2
 
 
 def train(folder: Path, num_iterations: int) -> RunDirectory:
