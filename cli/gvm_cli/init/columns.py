@@ -8,7 +8,7 @@ from gvm_checks.dry_run.task.answer_kinds import final_answer
 from gvm_checks.dry_run.task.labels import as_label
 from gvm_checks.dry_run.task.sample import CHANCE
 from gvm_cli.init.choices import conventional_choices
-from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS, QUESTIONS
+from gvm_cli.init.plan import ANSWERS, CATEGORIES, IDS, ONLY_ANSWERS, QUESTIONS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
 from gvm_tasks.prompts.cells import as_listed, folded, plain, value_of
@@ -28,6 +28,12 @@ def has_long_texts(table: Table, column: str) -> bool:
     cells = table.filled(column)
     texts = (cell.strip() if isinstance(cell, str) else " ".join(texts_in(cell)) for cell in cells)
     return 4 * sum(bool(_LONG.match(text[:100])) for text in texts) > len(cells)
+
+
+def last_word(column: str) -> str:
+    """The word in a column's name that says what kind of thing it has, in lower case."""
+    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+", re.sub(r"[ _]?name$|_level_0__$", "", column) or column)
+    return "".join(words[-1:]).lower()
 
 
 def question_column(table: Table, given: str) -> str:
@@ -71,7 +77,8 @@ def answer_column(table: Table, given: str | None, *, question: str, is_needed: 
     rivals = [name for name in others if not agrees(answered, name, question)]
     if rivals := [name for name in rivals if has_final_answers(table, name) or not is_one_of(names[0], ONLY_ANSWERS)]:
         reason = f"{' and '.join([first, *rivals])} are usual names for the answers, and their values differ"
-        raise which_column(table, "--answer-field", [first, *rivals], reason)
+        likeliest = sorted([first, *rivals], key=lambda name: isinstance(as_listed(table.filled(name)[0]), list))
+        raise which_column(table, "--answer-field", likeliest, reason)
     return first
 
 
@@ -105,10 +112,17 @@ def _marked(cell: Any) -> str:
 
 
 def which_column(table: Table, option: str, columns: Sequence[str], reason: str = "") -> Exception:
-    """The question for the column that `option` names. Without a `reason`, none has a conventional name."""
-    kind, columns = "answers" if option == "--answer-field" else "questions", columns[:_MOST_LISTED]
-    if not reason and (table.rows.hint or not columns):
+    """The question for the column that `option` names. Without a `reason`, none has a usual name, so it ranks them."""
+    kind, usual = ("answers", (*ANSWERS, "gold", "result")) if option == "--answer-field" else ("questions", QUESTIONS)
+    if not columns:
         return ValueError(f"{option} is required here; {_listing(table)}")
+
+    def doubts(name: str) -> tuple[bool, ...]:
+        is_alike = any(word.replace("_", "") in folded(name).replace("_", "") for word in usual)
+        fits = has_final_answers(table, name) if kind == "answers" else has_long_texts(table, name)
+        return last_word(name) in IDS | CATEGORIES, table.num_values(name) == 1, not is_alike, not fits
+
+    columns = (columns if reason else sorted(columns, key=doubts))[:_MOST_LISTED]
     shown = table.shown([*table.named(QUESTIONS)[:1], *columns] if reason else columns)
     doubt = [f"{reason or f'no column has a usual name for the {kind}'}:", *shown]
     return OpenQuestionError(option, doubt, dict.fromkeys(columns, f"if this has the {kind}"))
@@ -150,4 +164,4 @@ def _existing(table: Table, option: str, column: str) -> str:
 
 
 def _listing(table: Table) -> str:
-    return f"choose one of the columns {', '.join(table.columns[:_MOST_LISTED])}{table.rows.hint}"
+    return f"choose one of the columns {', '.join(table.columns[:_MOST_LISTED])}"

@@ -1,7 +1,9 @@
 """Reads a data set as the learner will, and decides how a new job uses it."""
 
+import json
 import math
 import random
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -13,6 +15,7 @@ from gvm_cli.init.answer_parts import read_parts
 from gvm_cli.init.known_rates import rates_column
 from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataOptions, DataPlan
 from gvm_cli.init.prompt import with_line_breaks
+from gvm_cli.init.table import Table
 from gvm_cli.init.task import read_task
 from gvm_cli.packages import missing_package
 from gvm_tasks.prompts.evaluation_sets import placeholder_answer
@@ -45,6 +48,7 @@ def read_data(path: str, config: str, options: DataOptions) -> tuple[DataPlan, R
             rows = open_rows(data, field="spec.dataset", columns=[*named, *QUESTIONS, *ANSWERS])
         except ModuleNotFoundError as error:  # `datasets`, which finds the files of a folder
             raise missing_package(error.name or "") from error
+        _refuse_one_object(rows, options)
         return replace(plan, num_prompts=len(rows.rows), is_counted=True), rows
     try:
         first_rows, num_rows = preview(data, max_rows=_MAX_HUB_ROWS)
@@ -54,6 +58,24 @@ def read_data(path: str, config: str, options: DataOptions) -> tuple[DataPlan, R
         return _plan_without_reading(plan, options, error), None
     plan = replace(plan, num_prompts=num_rows or len(first_rows), is_counted=num_rows is not None)
     return plan, Rows(source=path, columns=tuple(first_rows[0]), rows=first_rows)
+
+
+def _refuse_one_object(rows: Rows, options: DataOptions) -> None:
+    """Refuse a file whose only object contains the rows or the columns, because no option can help with that."""
+    if len(rows.rows) > 1 or rows.conversation_column:
+        return
+    table, only = Table(rows), rows.rows[0]
+    lists = [name for name, cell in only.items() if isinstance(cell, list) and cell and isinstance(cell[0], dict)]
+    chats = [name for name in lists if "role" in only[name][0]]
+    nested = [name for name, cell in only.items() if isinstance(cell, list | dict) and name not in chats]
+    questions = [name for name in table.named([options.prompt_field, *QUESTIONS]) if name not in nested]
+    if not nested or (questions and (lists == chats or table.named(ANSWERS))):  # a single row
+        return
+    fix = 'save a list of rows instead, in pandas with orient="records"'
+    if lists:
+        longest = f".[{json.dumps(max(lists, key=lambda name: len(only[name])), ensure_ascii=False)}]"
+        fix = f"save the list of rows by itself, as with {shlex.join(['jq', longest, rows.source])} > rows.json"
+    raise ValueError(f"{rows.source} is one object, and not a list of rows; {fix}")
 
 
 def plan_data(
@@ -75,7 +97,7 @@ def plan_data(
         note = f"{most_held_out} rows are held out for evaluation."
         return replace(plan, num_held_out=most_held_out, evaluation_note=note)
     rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field or ""))
-    training, images = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
+    training, images, column_notes = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
     training, parts = read_parts(training, options.answer_parts) if is_compared else (training, "")
     question, answer = training.data.prompt_field, training.data.answer_field
     plan = replace(plan, question=question, answer=answer, parts=parts, rates=rates, template=training.template)
@@ -90,7 +112,7 @@ def plan_data(
         plan,
         has_tools=any(problem.tools for problem in spread),
         task=Task(training),
-        notes=[*rate_notes, *plan.notes],
+        notes=[*column_notes, *rate_notes, *plan.notes],
     )
 
 

@@ -17,6 +17,10 @@ ONLY_ANSWERS = ("answer", "final_answer", "expected_answer", "ground_truth", "an
 """The other names for answers are also used for a row's difficulty, its topic, or a verdict on it."""
 ANSWERS = (*ONLY_ANSWERS, "target", "label", "correct", "solution", "output")
 """Usual names of the columns, in lower case. The first that has values is taken."""
+IDS = {"id", "idx", "index", "uid", "uuid", "qid", "url", "unnamed"}
+CATEGORIES = {"source", "dataset", "split", "license", "title", "author", "level", "difficulty", "grade", "type"}
+CATEGORIES |= {"subject", "category", "topic", "domain", "subfield", "ability"}
+"""The last word in the name of metadata."""
 ANSWER_PARTS = {
     "alternatives": "any one part is correct",
     "all": "a response needs all parts, in any order",

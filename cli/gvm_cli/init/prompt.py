@@ -1,16 +1,25 @@
 """Puts a new job's prompt together from its columns, if conventional names and the values agree. Otherwise it asks."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import chain
 
 from gvm_checks.dry_run.task.labels import NEARLY_ALL, labels_in, offered_labels
 from gvm_cli.init.choices import MEANINGS, Choices, Naming, lists_and_series, placeholder
 from gvm_cli.init.columns import VERL_ANSWER, has_long_texts, may_be_a_solution, which_column
-from gvm_cli.init.other_columns import SOLUTIONS, cannot_matter, is_in_question, is_metadata
+from gvm_cli.init.other_columns import (
+    SOLUTIONS,
+    cannot_matter,
+    gives_the_answer_away,
+    is_in_question,
+    is_likely_needed,
+    is_metadata,
+)
 from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS
-from gvm_cli.init.question import OpenQuestionError
+from gvm_cli.init.question import MOST_REPLIES, OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
 from gvm_tasks.prompts.cells import folded, value_of
 
@@ -33,10 +42,11 @@ def stated_prompt(table: Table, template: str, question: str) -> tuple[str, str]
         named = [name for name in re.findall(r"{([^{}]+)}", template) if name in table.columns]
         whole = [name for name in named if isinstance(table.filled(name)[0], str) and not table.has_gaps(name)]
         whole.sort(key=lambda name: (has_long_texts(table, name), table.num_values(name)))
+        whole.sort(key=lambda name: not gives_the_answer_away(table, name))
         question = question if question in named else next(reversed(whole), question)
         template = template.replace(f"{{{question}}}", "{prompt}")
     if not question:
-        raise which_column(table, "--prompt-field", [name for name in table.columns if name != table.answer])
+        raise _which_has_the_questions(table, table.columns)
     lines = []
     for line in template.split("\n"):
         used = [name for name in table.columns if f"{{{name}}}" in line and name != "prompt"]
@@ -44,6 +54,11 @@ def stated_prompt(table: Table, template: str, question: str) -> tuple[str, str]
             line = line.replace(f"{{{name}}}", placeholder(table, name))
         lines.append(line)
     return question, "\n".join(lines)
+
+
+def _which_has_the_questions(table: Table, columns: Sequence[str]) -> Exception:
+    possible = [name for name in columns if name != table.answer and not gives_the_answer_away(table, name)]
+    return which_column(table, "--prompt-field", possible)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -79,31 +94,55 @@ class Layout:
         return name if has_words else ""
 
     def question_about(self, doubtful: Sequence[str], reason: str) -> Exception:
-        """Offers the prompt with and without these columns. Solutions need answers that may judge them."""
+        """Offers the prompt with and without these columns, but never with one that states the answer."""
         may_judge = self.is_answer_named and self.table.recurs(self.table.answer)
         solutions = [name for name in doubtful if is_one_of(name, SOLUTIONS) and has_long_texts(self.table, name)]
         solutions += self.table.named(set(ONLY_ANSWERS) - {"answers"})
-        offered = [name for name in doubtful if may_judge or name not in solutions]
+        revealing = self.revealing(doubtful)
+        offered = [name for name in doubtful if (may_judge or name not in solutions) and name not in revealing]
+        if not (replies := self._replies(offered)):
+            return _which_has_the_questions(self.table, self.others)
+        lines = self.table.shown([name for name in (self.question, *doubtful, self.table.answer) if name])
+        if revealing:
+            lines.append(f"The answer is stated in {', '.join(revealing)}, so no template below shows that.")
+        lines.append("If the questions are about a column that a template lacks, add its name in braces.")
+        if not self.question:
+            lines.append("If no column says what to do, add that in your own words.")
+        typed = {template.replace("\n", r"\n"): meaning for template, meaning in replies.items()}
+        return OpenQuestionError("--prompt-template", [f"{reason}:", *lines], typed)
+
+    def revealing(self, columns: Sequence[str]) -> list[str]:
+        """Those that state the answer. Choices do not, since they also have the wrong ones."""
+        lists = [each for each in self._lists if each.is_conventional or _has_any_pick(each)]
+        choices = [name for each in lists for name in each.columns]
+        return [name for name in columns if name not in choices and gives_the_answer_away(self.table, name)]
+
+    def _replies(self, offered: Sequence[str]) -> dict[str, str]:
+        """Templates with their meanings, the likeliest first."""
+        table = self.table
         fitting = (each for each in self._lists if each.namings and set(each.columns) <= set(offered))
         choices = next(fitting, self._choices)
         listed, namings = (choices.columns, choices.namings) if choices else ([], [])
         texts = [name for name in offered if name not in listed]
-        replies = {self._joined([], self._choices): "without them"} if self.question else {}
-        alone = [[name] for name in texts if self.question or isinstance(self.table.filled(name)[0], str)]
-        parts = [texts, *alone] if self.table.answer else [*alone, texts]  # one of them may have the answers
-        for part in parts if texts or self.question else []:
-            meaning = f"with {', '.join([*part, *listed])}"
-            for naming in namings:
-                replies.setdefault(self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}")
-            replies.setdefault(self._joined(part, choices), meaning)
-        if not replies:
-            return which_column(self.table, "--prompt-field", self.others)
-        values = self.table.shown([name for name in (self.question, *doubtful, self.table.answer) if name])
-        advice = "Leave out whatever gives the answer away."
-        if not self.question:
-            advice += " If no column says what to do, add that in your own words."
-        typed = {template.replace("\n", r"\n"): meaning for template, meaning in replies.items()}
-        return OpenQuestionError("--prompt-template", [f"{reason}:", *values, advice], typed)
+        likely = [name for name in texts if is_likely_needed(table, name, self.question)]
+        alone = [[name] for name in (*likely, *texts) if self.question or isinstance(table.filled(name)[0], str)]
+
+        def templates(*parts: Sequence[str]) -> Iterator[tuple[str, str]]:
+            for part in parts:
+                meaning = f"with {', '.join([*part, *listed])}"
+                for naming in namings:
+                    yield self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}"
+                yield self._joined(part, choices), meaning
+
+        if not self.question:  # without an answer column, one of the texts may have the answers
+            ranked = list(templates(*filter(None, [likely, texts, *alone] if table.answer else [*alone, texts])))
+        else:
+            are_choices = choices is not None and (choices.is_conventional or not {*namings} <= {"0", "1"})
+            is_needed = likely or (are_choices and choices is not self._choices and not self._offers_the_answers())
+            first = list(templates(likely))[: MOST_REPLIES - 1] if is_needed else []
+            ranked = [*first, (self._joined([], self._choices), "without them"), *templates(texts, *alone)]
+        meanings = dict(reversed(ranked))
+        return {template: meanings[template] for template, _ in ranked}
 
     @cached_property
     def others(self) -> list[str]:
@@ -175,6 +214,15 @@ class Layout:
             named = [label for text in texts_in(value_of(row, self.table.answer)) for label in labels_in(text)]
             offered.append(bool(named) and set(named) <= set(offered_labels(text_of(row, self.question))))
         return sum(offered) >= NEARLY_ALL * len(offered) > 0
+
+
+def _has_any_pick(choices: Choices) -> bool:
+    """Whether the answers are its items, and not always the same one, such as the last step of a calculation."""
+    if "text" not in choices.namings:
+        return False
+    sizes = [len(choices.texts(row)) for row, _ in choices.answered()]
+    picks = [(at, at - size) for at, size in zip(choices.picks("text"), sizes, strict=True) if at is not None]
+    return max(Counter(chain(*picks)).values()) < NEARLY_ALL * len(picks)  # counted from either end
 
 
 def _has_answers(choices: Choices) -> bool:

@@ -4,22 +4,26 @@ import shlex
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from itertools import islice
 
 import typer
 
 from gvm_cli.init.plan import DataOptions
 from gvm_cli.terminal import printable
 
+MOST_REPLIES = 3
+
 
 class OpenQuestionError(Exception):
     """Only the user can say what `option` is.
 
-    `doubt` has the lines that show why. `replies` has possible values, each with its meaning.
+    `doubt` has the lines that show why. `replies` has possible values, the likeliest first, each with its
+    meaning. Only the first `MOST_REPLIES` are offered.
     """
 
     def __init__(self, option: str, doubt: Sequence[str], replies: Mapping[str, str]) -> None:
         super().__init__(option)
-        self.option, self.doubt, self.replies = option, doubt, replies
+        self.option, self.doubt, self.replies = option, doubt, dict(islice(replies.items(), MOST_REPLIES))
         self.is_free = option != "--answer-parts"
 
 

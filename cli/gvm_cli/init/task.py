@@ -1,5 +1,6 @@
 """Reads the rows of a new job as questions and answers, and asks if the prompts cannot determine the answers."""
 
+from collections.abc import Iterator, Set
 from dataclasses import replace
 
 from gvm_api.spec import DatasetSpec
@@ -11,7 +12,7 @@ from gvm_cli.init.columns import agrees, answer_column, has_final_answers, quest
 from gvm_cli.init.other_columns import is_in_question, is_metadata
 from gvm_cli.init.plan import ONLY_ANSWERS, DataOptions, DataPlan
 from gvm_cli.init.prompt import Layout, stated_prompt
-from gvm_cli.init.question import OpenQuestionError
+from gvm_cli.init.question import MOST_REPLIES, OpenQuestionError
 from gvm_cli.init.reward import takes_answers
 from gvm_cli.init.table import Table, is_one_of, text_of
 from gvm_tasks.prompts.cells import as_tools
@@ -23,8 +24,8 @@ from gvm_tasks.prompts.template import find_placeholders
 
 def read_task(
     plan: DataPlan, rows: Rows, options: DataOptions, *, is_compared: bool, rates: str
-) -> tuple[Problems, list[str]]:
-    """The training problems without their images, and the columns with those. `rates` is a column too.
+) -> tuple[Problems, list[str], list[str]]:
+    """The training problems without their images, the columns with those, and notes. `rates` is a column too.
 
     Raises:
         OpenQuestionError: the columns have several readings.
@@ -65,7 +66,20 @@ def read_task(
         raise layout.question_about(layout.unused, reason)
     if is_compared:
         _refuse_placeholder(task, are_classes=are_classes)
-    return problems, images
+    shown = {each.column for each in placeholders}
+    return problems, images, list(_column_notes(layout, shown, is_stated=bool(template)))
+
+
+def _column_notes(layout: Layout, shown: Set[str], *, is_stated: bool) -> Iterator[str]:
+    """What the model does not see, and what gives the answer away in a template of the user's."""
+    table, seen = layout.table, {*shown, *layout.not_text, layout.question, layout.table.answer}
+    objects = {name.partition(".")[0] for name in (*seen, *table.columns)}
+    rare = [name for name in table.rows.columns if name not in objects]  # they are empty in the sample
+    unseen = [name for name in layout.others if not any(f"{name}.".startswith(f"{each}.") for each in seen)]
+    if unseen := [name for name in unseen if not any(each.startswith(f"{name}.") for each in seen)] + rare:
+        yield f"The model will not see {', '.join(unseen)}. If the questions need one of them, use --prompt-template."
+    if is_stated and (revealing := layout.revealing(sorted(shown))):
+        yield f"The model will see {', '.join(revealing)}, where the answer is stated, so it can copy that."
 
 
 def _ask_for_answers(layout: Layout, options: DataOptions) -> None:
@@ -75,8 +89,8 @@ def _ask_for_answers(layout: Layout, options: DataOptions) -> None:
     if len(left) > (0 if layout.question else 1) and takes_answers(options.reward):
         doubt = [f"{options.reward} takes an answer, and no column has a usual name for that:", *table.shown(left)]
         left.sort(key=lambda name: sum(len(text_of(row, name)) for row in table.sample))  # answers tend to be short
-        replies = dict.fromkeys(left, "if this has the answers") | {"": "if the function needs none"}
-        raise OpenQuestionError("--answer-field", doubt, replies)
+        replies = dict.fromkeys(left[: MOST_REPLIES - 1], "if this has the answers")
+        raise OpenQuestionError("--answer-field", doubt, replies | {"": "if the function needs none"})
 
 
 def _ask_about_rivals(task: Task, layout: Layout) -> None:
@@ -87,7 +101,7 @@ def _ask_about_rivals(task: Task, layout: Layout) -> None:
     rivals = [name for name in left if not (is_in_question(table, [name], question) or agrees(table, name, question))]
     if rivals and sum(map(offers_its_answer, task.rows)) < NEARLY_ALL * len(task.rows):
         reason = f"{table.answer} has classes that the prompts do not offer, so the answers may be in another column"
-        raise which_column(table, "--answer-field", [*rivals, table.answer], reason)
+        raise which_column(table, "--answer-field", [*rivals[: MOST_REPLIES - 1], table.answer], reason)
 
 
 def _refuse_placeholder(task: Task, *, are_classes: bool) -> None:

@@ -72,7 +72,7 @@ def code_word(at, **columns):
     "make_row",
     [
         lambda at: jar(at, solution=f"We take the beads out one by one, and count. That leaves {at % 3 + 1}."),
-        lambda at: jar(at, subject="Counting & Probability", level=at % 3 + 1, unit="beads"),
+        lambda at: jar(at, subject="Counting & Probability", level=at % 5 + 1, unit="beads"),
         lambda at: jar(at, url=f"https://example.org/a/long/path/to/the/problem/{at}", id=f"{at:040x}"),
         lambda at: jar(at, numbers=[at + 9], problem=jar(at)["question"], context=None),
         lambda at: jar(at, label=at % 3 + 1),
@@ -82,37 +82,39 @@ def code_word(at, **columns):
 )
 def test_solutions_categories_and_copies_are_left_out_without_a_question(make_row):
     write(make_row)
-    assert prompts(written(init())) == [jar(at)["question"] for at in range(20)]
+    result = init()
+    assert prompts(written(result)) == [jar(at)["question"] for at in range(20)]
+    assert "\nThe model will not see " in result.stdout
 
 
 @pytest.mark.parametrize(
     ("column", "make_row"),
     [
-        ("steps", lambda at: jar(at, steps=["Start.", "Take away.", f"That leaves {at % 3 + 1}."])),
+        ("steps", lambda at: jar(at, steps=["Start.", "Take away.", "Count the rest."])),
         ("tags", lambda at: jar(at, tags=["jars", "beads", "sums"])),
         ("pred_2", lambda at: jar(at, pred_1=4, pred_2=at, pred_3=1)),
-        ("abstract", lambda at: code_word(at, abstract=log(at))),
-        ("meta.notes", lambda at: code_word(at, meta={"notes": [log(at)], "year": 2020})),
-        ("source", lambda at: code_word(at, source=log(at))),
+        ("abstract", lambda at: jar(at, abstract=log(at + 50))),
+        ("meta.notes", lambda at: jar(at, meta={"notes": [log(at + 50)], "year": 2020})),
+        ("source", lambda at: jar(at, source=log(at + 50))),
         ("code", lambda at: jar(at, code=f"x = {at}\nprint(x)")),
-        ("hint", lambda at: code_word(at, hint=log(at) if at == 7 else None)),
+        ("hint", lambda at: jar(at, hint=log(at) if at == 7 else None)),
         ("word", lambda at: {"question": "Reverse the word.", "word": f"ab{at}", "answer": f"{at}ba"}),
     ],
 )
 def test_any_other_list_or_long_text_is_a_question_that_the_printed_commands_settle(column, make_row):
     write(make_row)
     assert f"\n  {column}: " in init().stderr, "a row's value is shown"
-    (without, first), *_, (with_it, last) = commands().items()
-    assert (without, f"{{{column}" in with_it, first[-2]) == ("{prompt}", True, "--prompt-template")
-    assert written(CliRunner().invoke(app, first)).dataset.prompt_template == "{prompt}"
-    assert f"{{{column}" in written(CliRunner().invoke(app, [*last, "--force"])).dataset.prompt_template
+    offered = commands()
+    with_it = next(words for reply, words in offered.items() if f"{{{column}" in reply)
+    assert written(CliRunner().invoke(app, offered["{prompt}"])).dataset.prompt_template == "{prompt}"
+    assert f"{{{column}" in written(CliRunner().invoke(app, [*with_it, "--force"])).dataset.prompt_template
 
 
 def test_a_terminal_gets_the_question_and_may_type_a_template(monkeypatch):
     monkeypatch.setattr("gvm_cli.init.question._has_terminal", lambda: True)
-    write(lambda at: code_word(at, abstract=log(at)))
-    question = code_word(0)["question"]
-    assert prompts(written(init(stdin="9\n2\n")))[0] == f"{log(0)}\n\n{question}"
+    write(lambda at: jar(at, abstract=log(at)))
+    question = jar(0)["question"]
+    assert prompts(written(init(stdin="9\n1\n")))[0] == f"{log(0)}\n\n{question}"
     typed = written(init("--force", stdin="{question}\\nLog: {abstract} \\neq\n"))
     assert prompts(typed)[0] == f"{question}\nLog: {log(0)} \\neq"
 
@@ -163,7 +165,7 @@ def test_a_difficulty_is_not_taken_for_the_answers(name, level, column, answer):
 @pytest.mark.parametrize(
     "make_row",
     [
-        lambda at: {"question": f"Is {at} even?", "label": at % 2 == 0, "idx": at, "doc_id": f"d{at}", "topic": at % 2},
+        lambda at: {"question": f"Is {at} even?", "label": at % 2 == 0, "idx": at, "doc_id": f"d{at}", "topic": at % 3},
         lambda at: {"question": f"Is {at} even? Say yes or no.", "label": ["yes", "no"][at % 2], "grade": at % 3},
     ],
 )
@@ -215,7 +217,7 @@ def test_a_context_that_is_no_solution_needs_no_question(make_row):
 )
 def test_short_columns_are_a_question_and_are_shown_with_their_names(make_row, shown):
     write(lambda at: make_row(at) | {"answer": 100 + at})
-    _, with_all, *_ = commands().values()
+    with_all = max(commands().values(), key=lambda words: len(words[-1]))
     assert prompts(written(CliRunner().invoke(app, with_all)))[0] == f"{make_row(0)['question']}\n\n{shown}"
 
 
@@ -281,7 +283,7 @@ def test_names_may_have_spaces_and_lettered_columns_ask_for_a_letter():
 
 def test_the_question_of_a_template_is_not_one_of_its_choices():
     write(lambda at: {"sentence": log(at), "option1": "Ann", "option2": f"Bea{at}", "answer": at % 2 + 1})
-    assert written(CliRunner().invoke(app, commands().popitem()[1])).dataset.prompt_field == "sentence"
+    assert written(CliRunner().invoke(app, next(iter(commands().values())))).dataset.prompt_field == "sentence"
 
 
 def test_two_columns_that_may_have_the_answers_are_a_question():

@@ -100,7 +100,7 @@ def test_choices_are_labelled_as_the_answers_count_them(columns, answers, option
 )
 def test_choices_without_a_conventional_name_need_one_reply(columns, answers):
     write_rows(columns, answers)
-    init(*offered_commands()[-1])
+    init(*next(reply for reply in offered_commands() if reply[1] != "{prompt}"))
     assert rewarded_choices() == {"swallow"}
 
 
@@ -124,7 +124,7 @@ def test_several_correct_choices_get_letters_and_a_form(answers, request_):
 
 def test_an_ambiguous_counting_is_a_question():
     write_rows("choices", [1, 2, None])
-    without, from_0, from_1 = offered_commands()
+    from_0, from_1, without = offered_commands()
     assert (without[1], "{choices:0}" in from_0[1]) == ("{prompt}", True)
     init(*from_1)
     assert rewarded_choices() == {"swallow"}
