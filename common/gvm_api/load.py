@@ -16,11 +16,12 @@ from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import RetiredError, SpecError
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
+from gvm_api.job_file.written_out import as_it_was_written
 from gvm_api.migrations import filled_in, new_jobs
 from gvm_api.migrations import jobs as recorded
 from gvm_api.migrations.continuing import continuing
 from gvm_api.migrations.retired import found_at
-from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, defaults
 from gvm_api.text import decode
 
 _MAX_VALUE, _MAX_LINE = 80, 400
@@ -57,7 +58,7 @@ def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknow
         job = validate_job(recorded.upgraded_job(manifest), is_recorded=True, skips_unknown=skips_unknown)
     except InvalidJobError as error:  # whoever reads a run did not name its job file
         raise InvalidJobError([f"{source}: {problem}" for problem in error.problems]) from error
-    return recorded.with_derived_unset(job)
+    return as_it_was_written(job)
 
 
 def load_with_warnings(
@@ -145,7 +146,7 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
     elif retired := new_jobs.refusals(manifest.get("spec")):
         raise RetiredError(retired)
     elif "spec" in manifest:
-        manifest = manifest | {"spec": new_jobs.without_retired(manifest["spec"])}
+        manifest = manifest | {"spec": _without_derived_nulls(new_jobs.without_retired(manifest["spec"]))}
     manifest = _with_suspend_alias(filled_in.without_dual_clip(manifest))
     try:
         return GVMTrainingJob.model_validate_json(
@@ -181,6 +182,14 @@ def _with_suspend_alias(manifest: dict[str, Any]) -> dict[str, Any]:
     if spec["runPolicy"].pop("suspend"):
         spec["suspend"] = True
     return manifest | {"spec": spec}
+
+
+def _without_derived_nulls(spec: Any) -> Any:
+    """As for the API server, null leaves a field to its default. The spec is changed in place."""
+    for section, name in (path.split(".") for path in defaults.DERIVED):
+        if isinstance(fields := found_at(spec, section), dict) and fields.get(name) is None:
+            fields.pop(name, None)
+    return spec
 
 
 def _is_whole_number(fault: Mapping[str, Any]) -> bool:

@@ -9,7 +9,7 @@ from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import Change, differences
 from gvm_api.job_file.copies import is_hidden
-from gvm_api.job_file.kept import check_fits, with_recorded_defaults
+from gvm_api.job_file.kept import check_fits, resolve
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.migrations.continuing import is_succession
 from gvm_api.spec import GVMTrainingJob, JobSpec
@@ -132,7 +132,7 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
     if has_stopped and not has_collapsed and inputs.code_warnings(before):
         return  # the scores that stopped the run may no longer count
     trained = history_to_resume(job, run).job
-    changes = learning_changes(trained.spec, with_recorded_defaults(job, trained).spec)
+    changes = learning_changes(trained.spec, resolve(job, trained).spec)
     changes = [change for change in changes if not is_succession(change.field, change.before)]
     changes = [change for change in changes if before is inputs or not _has_same_weights(change, before, inputs)]
     # Files can also change under a job that only has to write its final model.

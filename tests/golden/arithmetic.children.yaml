@@ -21,6 +21,8 @@ data:
           algorithm.loss algorithm.clipLow algorithm.clipHigh learner.warmupSteps learner.adamEpsilon
           learner.gradientCheckpointing reward.acceptThreshold evaluation.metric learner.stopOnCollapse
           storage.size runPolicy.restartAfterSilenceSeconds
+        gvm.rlhflow.dev/chosen: rollout.replicas learner.zeroStage evaluation.everyIterations
+          storage.claimRetentionPolicy storage.checkpointEveryIterations
     spec:
       model:
         path: examples/arithmetic/policy

@@ -22,6 +22,7 @@ data:
           algorithm.loss algorithm.clipLow algorithm.clipHigh learner.learningRate learner.warmupSteps
           learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens reward.acceptThreshold
           evaluation.metric learner.stopOnCollapse storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
+        gvm.rlhflow.dev/chosen: dataset.split allocation.pilotSamples
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B

@@ -15,7 +15,7 @@ from gvm_api import yaml_format
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
-from gvm_api.job_file.kept import check_fits, with_recorded_defaults
+from gvm_api.job_file.kept import check_fits, resolve
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
@@ -216,7 +216,7 @@ def _difference(change: Change) -> str:
 
 def as_it_continues(job: GVMTrainingJob, run_dir: Path) -> GVMTrainingJob:
     """The job with the run's recorded values in its unset fields. A run that has not trained yet keeps nothing."""
-    return with_recorded_defaults(job, job_to_resume(run_dir)) if _has_trained(run_dir) else job
+    return resolve(job, job_to_resume(run_dir) if _has_trained(run_dir) else None)
 
 
 def job_to_resume(run_dir: Path) -> GVMTrainingJob:
@@ -230,12 +230,12 @@ def job_to_resume(run_dir: Path) -> GVMTrainingJob:
 
 def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
     """The changes with which the job would not continue the recorded run."""
-    return _changes_as_written(with_recorded_defaults(job, recorded), recorded)
+    return _changes_as_written(resolve(job, recorded), recorded)
 
 
 def _changes_before_training(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
     """No value is kept yet, but the record may already have what the data has decided about the evaluation sets."""
-    sets = with_recorded_defaults(job, recorded).spec.evaluation.datasets
+    sets = resolve(job, recorded).spec.evaluation.datasets
     return _changes_as_written(with_value(job, "spec.evaluation.datasets", sets), recorded)
 
 

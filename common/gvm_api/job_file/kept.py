@@ -1,4 +1,14 @@
-"""A job that continues a run keeps the recorded value of every field that it leaves unset. Pure."""
+"""The settings with which a job runs, on a laptop and in a cluster alike. Pure.
+
+Each field has the first of these values:
+
+1. the one that the job states;
+2. the one that its run recorded, if it continues a run;
+3. the one that follows from the job's other fields, in `spec.defaults`;
+4. the fixed default of its model.
+
+Reading a job gives it 3 and 4, and remembers what it states. Nothing else may add a value that counts as stated.
+"""
 
 import re
 from typing import Any
@@ -7,44 +17,70 @@ from pydantic import BaseModel
 
 from gvm_api.errors import SpecError
 from gvm_api.job_file.changes import Change, differences
+from gvm_api.migrations import staleness
 from gvm_api.migrations.first_release import filled_in_later
-from gvm_api.paths import value_at, with_value
+from gvm_api.paths import section_at, value_at, with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_api.spec.affects import Affects, declared_effect
+
+OF_THE_PODS = (
+    *(f"model.{name}" for name in ("revision", "dtype", "trustRemoteCode", "processorKwargs")),
+    *(f"model.lora.{name}" for name in ("rank", "serving")),
+    *(f"rollout.{name}" for name in ("colocate", "temperature", "concurrency", "sharedMemory")),
+    *(f"learner.{name}" for name in ("replicas", "processesPerNode", "sharedMemory")),
+    *(f"weightSync.{name}" for name in ("backend", "medium", "timeoutSeconds")),
+    "code.path",
+)
+"""Servers and processes are started with these fields, before the learner has read the run's record."""
+OF_THE_REQUESTS = (
+    "rollout.maxResponseTokens",
+    *(f"dataset.{name}" for name in ("maxPromptTokens", "imageField", "imageHosts", "maxImagePixels")),
+)
+"""These tell the servers how long a request may be, and whether it may have images."""
 
 _DECIDED_BY_THE_DATA = re.compile(r"spec\.evaluation\.datasets\.[^.]+\.(holdOut|split)")
 """A job leaves these open, so a new run may well get the same values."""
 
 
-def with_recorded_defaults(
-    job: GVMTrainingJob, started: GVMTrainingJob, *, is_written_out: bool = False
-) -> GVMTrainingJob:
-    """`job` as it continues the run that recorded `started`: what it leaves to defaults stays as it was then.
-
-    Args:
-        job: the job as it is now.
-        started: the job that the run recorded.
-        is_written_out: whether `job` comes from a file with all defaults, which hides the fields that its author set.
-    """
-    spec = _keeping(job.spec, started.spec, "", None)
-    batch = started.spec.algorithm.prompts_per_iteration * started.spec.allocation.samples_per_prompt
-    if started.spec.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(batch):
+def resolve(written: GVMTrainingJob, record: GVMTrainingJob | None) -> GVMTrainingJob:
+    """The job as it runs. `record` is the job that its run recorded, or None for a new run."""
+    if record is None:
+        return written
+    before = record.spec
+    spec = _keeping(written.spec, before, "", None)
+    batch = before.algorithm.prompts_per_iteration * before.allocation.samples_per_prompt
+    if before.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(batch):
         spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
-    if not started.spec.allocation.has_two_stages:  # without an effect, and gvm_auto has recorded another default
-        spec = with_value(spec, "allocation.measureVariance", started.spec.allocation.measure_variance)
-    for path in filled_in_later(job.spec, started.spec) if is_written_out else ():
-        spec = with_value(spec, path, value_at(started.spec, path))
+    if not before.allocation.has_two_stages:  # without an effect, and gvm_auto has recorded another default
+        spec = _taking(spec, before, "allocation.measureVariance")
+    if spec.learner.resources.num_gpus != before.learner.resources.num_gpus:
+        spec = _taking(spec, written.spec, "learner.processesPerNode")
+    spec = _taking(spec, before, *filled_in_later(written.spec, before))
+    return written.model_copy(update={"spec": spec})
+
+
+def as_learner_continues(job: GVMTrainingJob, record: GVMTrainingJob) -> GVMTrainingJob:
+    """The resolved job, except where its pods have been started otherwise. If that affects learning, it is refused."""
+    spec, started = resolve(job, record).spec, job.spec
+    spec = _taking(spec, started, *OF_THE_PODS)
+    if spec.longest_sequence > started.longest_sequence or spec.has_images != started.has_images:
+        spec = _taking(spec, started, *OF_THE_REQUESTS)
     return job.model_copy(update={"spec": spec})
 
 
-def as_learner_continues(job: GVMTrainingJob, started: GVMTrainingJob) -> GVMTrainingJob:
-    """`with_recorded_defaults` for a learner. Its servers have already loaded the model as the job file has it."""
-    continued = with_recorded_defaults(job, started, is_written_out=True)
-    return continued.model_copy(update={"spec": continued.spec.model_copy(update={"model": job.spec.model})})
+def _taking(spec: JobSpec, other: JobSpec, *paths: str) -> JobSpec:
+    """The spec with the other one's values in these fields."""
+    for path in paths:
+        if section_at(spec, path) is not None and value_at(spec, path) != value_at(other, path):
+            spec = with_value(spec, path, value_at(other, path))
+    return spec
 
 
 def _keeping(part: Any, recorded: Any, path: str, inherited: Affects | None) -> Any:
-    """A section, or a list of named ones, with the recorded value in each field that it leaves unset."""
+    """A section, or a list of named ones, with the recorded value in each field that it leaves unset.
+
+    Such a value counts as stated only if it did in the record.
+    """
     if isinstance(part, tuple) and isinstance(recorded, tuple) and all(hasattr(e, "name") for e in (*part, *recorded)):
         by_name = {entry.name: entry for entry in recorded}
         return tuple(_keeping(entry, by_name.get(entry.name), f"{path}[].", inherited) for entry in part)
@@ -58,11 +94,13 @@ def _keeping(part: Any, recorded: Any, path: str, inherited: Affects | None) -> 
         place, affects = f"{path}{field.alias}", inherited or declared_effect(field)
         if isinstance(now, BaseModel):
             kept[name] = _keeping(now, before, f"{place}.", affects)
-        elif name in part.model_fields_set:
+        elif name in part.model_fields_set and now is not None:
             kept[name] = _keeping(now, before, place, affects)
         elif place in defaults.DERIVED or not (place == "suspend" or _is_removed(now, before, affects)):
             kept[name] = before
-    return part.model_copy(update=kept)
+    copy = part.model_copy(update=kept)
+    copy.model_fields_set.intersection_update(part.model_fields_set | recorded.model_fields_set)
+    return copy
 
 
 def _is_removed(now: object, before: object, affects: Affects | None) -> bool:
@@ -79,7 +117,10 @@ def kept_settings(job: GVMTrainingJob, continued: GVMTrainingJob) -> list[Change
 def check_fits(continued: JobSpec, started: JobSpec) -> None:
     """Raise SpecError if a recorded value does not go with what the job has changed, as overlap with colocation."""
     tolerated = {error.problem.finding for error in defaults.conflicts(started)}
-    for error in defaults.conflicts(continued):
+    of_sync = (
+        error.at(error.field.removeprefix("spec.")) for error in staleness.refusals(continued.model_dump(mode="json"))
+    )
+    for error in (*defaults.conflicts(continued), *of_sync):
         if error.problem.finding not in tolerated:
             reason = f"{error.reason} (unset fields keep the values that the run recorded)"
             raise SpecError(f"spec.{error.field}", reason, error.fix)

@@ -7,8 +7,10 @@ import copy
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from gvm_api.errors import SpecError
+from gvm_api.migrations import filled_in
 from gvm_api.migrations.retired import Spec, found_at
-from gvm_api.paths import section_at, value_at
+from gvm_api.paths import is_stated, section_at, value_at
 from gvm_api.spec import JobSpec
 from gvm_api.spec.running import MAX_SECONDS
 
@@ -56,20 +58,32 @@ def as_it_ran(manifest: dict[str, Any]) -> dict[str, Any]:
     return {**manifest, "spec": spec}
 
 
-def limit_in_place(spec: Spec) -> None:
-    """Replace the deadlines and access modes that only it accepted."""
+def refusals(spec: Any) -> Iterator[SpecError]:
+    """An error for each value that only it accepted."""
     for name in DEADLINES:
-        if isinstance(seconds := found_at(spec, f"runPolicy.{name}"), int):
-            spec["runPolicy"][name] = min(seconds, MAX_SECONDS)
+        if isinstance(seconds := found_at(spec, f"runPolicy.{name}"), int) and seconds > MAX_SECONDS:
+            yield SpecError(f"spec.runPolicy.{name}", f"{seconds} is more than {MAX_SECONDS}", "lower it")
     modes = found_at(spec, "storage.accessModes")
-    if isinstance(modes, list) and ("ReadWriteOncePod" in modes or len(modes) == 3):  # several pods mount the volume
-        spec["storage"]["accessModes"] = list(dict.fromkeys(str(mode).removesuffix("Pod") for mode in modes))
+    if isinstance(modes, list) and ("ReadWriteOncePod" in modes or len(modes) == 3):
+        reason = f"{modes} is not valid, because several pods mount the volume"
+        yield SpecError("spec.storage.accessModes", reason, "use ReadWriteOnce or ReadWriteMany")
 
 
-def filled_in_later(written_out: JobSpec, started: JobSpec) -> Iterator[str]:
+def limit_in_place(spec: Spec) -> None:
+    """Replace those values."""
+    for error in list(refusals(spec)):
+        _, section, name = error.field.split(".")
+        if name in DEADLINES:
+            spec[section][name] = MAX_SECONDS
+        else:
+            spec[section][name] = list(dict.fromkeys(str(mode).removesuffix("Pod") for mode in spec[section][name]))
+
+
+def filled_in_later(written: JobSpec, started: JobSpec) -> Iterator[str]:
     """The fields that only look as if they were set, if it began the run: they have the defaults of a later release."""
-    if all(value_at(started, path) == value for path, value in _ADDED.items()):
+    is_filled_in = all(is_stated(written, f"allocation.{name}") for name in filled_in.MARKS)
+    if is_filled_in and all(value_at(started, path) == value for path, value in _ADDED.items()):
         for path in (*_ADDED, *_OTHER_DEFAULTS):
-            field = type(section_at(written_out, path)).model_fields[path.rpartition(".")[2]]
-            if value_at(written_out, path) == field.default:
+            field = type(section_at(written, path)).model_fields[path.rpartition(".")[2]]
+            if value_at(written, path) == field.default:
                 yield path

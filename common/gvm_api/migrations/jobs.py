@@ -10,11 +10,6 @@ from typing import Any
 from gvm_api.migrations import first_release
 from gvm_api.migrations.new_jobs import without_retired
 from gvm_api.migrations.retired import found_at
-from gvm_api.paths import section_at, value_at, with_default
-from gvm_api.spec import GVMTrainingJob, defaults
-
-DERIVED_ANNOTATION = "gvm.rlhflow.dev/derived"
-"""In a job file with all values written out: the fields whose values are derived defaults."""
 
 UNRECORDED: Mapping[str, object] = {
     "algorithm.baseline": "group",
@@ -56,18 +51,3 @@ def upgraded_job(manifest: dict[str, Any]) -> dict[str, Any]:
         if isinstance(manifest["spec"].get(section), dict):
             manifest["spec"][section].setdefault(name, value)
     return manifest
-
-
-def with_derived_unset(job: GVMTrainingJob) -> GVMTrainingJob:
-    """A job from a file with all values, in which those that `DERIVED_ANNOTATION` names count as unset again."""
-    extra = dict(job.metadata.model_extra or {})
-    if not isinstance(annotations := extra.pop("annotations", None), dict) or DERIVED_ANNOTATION not in annotations:
-        return job
-    spec, derived = job.spec, str(annotations[DERIVED_ANNOTATION]).split()
-    for path in defaults.DERIVED:
-        if path in derived and section_at(spec, path) is not None:
-            spec = with_default(spec, path, value_at(spec, path))
-    if others := {key: text for key, text in annotations.items() if key != DERIVED_ANNOTATION}:
-        extra["annotations"] = others
-    metadata = job.metadata.model_dump(include={"name", "namespace"}, exclude_unset=True) | extra
-    return job.model_copy(update={"spec": spec, "metadata": type(job.metadata).model_validate(metadata)})

@@ -7,9 +7,8 @@ from functools import lru_cache
 
 from gvm_api import names, yaml_format
 from gvm_api.base import Manifest
-from gvm_api.migrations.jobs import DERIVED_ANNOTATION
+from gvm_api.job_file.written_out import annotations_for
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
-from gvm_api.spec.defaults import unset
 from gvm_operator.children import colocation, containers, model_copy, network
 from gvm_operator.children.defaults import JobDefaults, with_default_access_modes
 from gvm_operator.children.labels import (
@@ -91,18 +90,14 @@ def main_containers(children: Sequence[Manifest]) -> dict[str, Manifest]:
 
 
 def job_file(job: GVMTrainingJob) -> str:
-    """The job as a file, with all defaults written out. An annotation names those that were derived."""
-    spec, annotations = job.spec.model_dump_json(exclude_none=True), requests_of(job)
-    if derived := unset(job.spec):
-        annotations[DERIVED_ANNOTATION] = " ".join(derived)
+    """The job as a file, with all defaults written out."""
+    spec, annotations = job.spec.model_dump_json(exclude_none=True), requests_of(job) | annotations_for(job.spec)
     return _job_file(job.metadata.name, job.metadata.namespace, spec, tuple(annotations.items()))
 
 
 @lru_cache(maxsize=1024)  # called whenever a job is compared, and YAML is slow
 def _job_file(name: str, namespace: str, spec: str, annotations: tuple[tuple[str, str], ...]) -> str:
-    metadata: Manifest = {"name": name, "namespace": namespace}
-    if annotations:
-        metadata["annotations"] = dict(annotations)
+    metadata = {"name": name, "namespace": namespace, "annotations": dict(annotations)}
     return yaml_format.dump({"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": json.loads(spec)})
 
 

@@ -86,7 +86,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         return _accept_with_warnings(observed, wanted, manifest)
     if wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
-    wanted = kept.with_recorded_defaults(wanted, started, is_written_out=True)
+    wanted = kept.resolve(wanted, started)
     allowed = changes.WHILE_SUSPENDED if wanted.spec.suspend or not observed.pod_controllers else Affects.NOTHING
     worst = max(changes.differences(started.spec, wanted.spec), key=lambda change: change.affects, default=None)
     if worst is None or worst.affects <= allowed:
@@ -100,7 +100,7 @@ def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainin
     """The job. One that goes on as it has started is not held to rules or defaults that have come since."""
     if started is not None:
         wanted = validate_job(manifest, is_recorded=True)
-        continued = kept.with_recorded_defaults(model_copy.with_copies(wanted), started, is_written_out=True)
+        continued = kept.resolve(model_copy.with_copies(wanted), started)
         if all(change.affects is Affects.NOTHING for change in changes.differences(started.spec, continued.spec)):
             return wanted
     return validate_job(manifest)

@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
-from gvm_api.job_file.kept import check_fits, kept_settings, with_recorded_defaults
+from gvm_api.job_file.kept import check_fits, kept_settings, resolve
 from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.outages import Outage
@@ -49,7 +49,7 @@ def as_the_learner_runs(job):
 
 
 def continued(now, before):
-    return with_recorded_defaults(validate_job(job_with(now)), validate_job(job_with(before))).spec
+    return resolve(validate_job(job_with(now)), validate_job(job_with(before))).spec
 
 
 @WITH_OTHER_DEFAULTS
@@ -147,7 +147,7 @@ def test_a_change_that_a_recorded_value_does_not_go_with_is_refused_as_a_change(
 def test_what_the_data_decided_is_no_reason_for_a_warning():
     held_out = {"spec/evaluation/datasets": [{"name": "heldout", "holdOut": 64}]}
     job, started = (validate_job(job_with(changes)) for changes in ({}, held_out))
-    assert kept_settings(job, with_recorded_defaults(job, started)) == []
+    assert kept_settings(job, resolve(job, started)) == []
 
 
 def test_gvm_resume_may_change_the_rate_and_nothing_else(tmp_path, monkeypatch):
@@ -185,6 +185,18 @@ def test_every_unset_field_keeps_its_value(path, value):
 )
 def test_a_section_or_a_placement_can_be_removed(path, value, expected):
     assert value_at(continued({}, {f"spec/{path.replace('.', '/')}": value}), path) == expected
+
+
+def test_a_gpu_run_keeps_the_values_that_its_release_had_no_fields_for():
+    (record,) = yaml_format.load_all(job_file(job := validate_job(job_with(ON_GPUS))))
+    del record["metadata"]["annotations"]
+    for name in ("adamEpsilon", "warmupSteps", "stopOnCollapse"):
+        del record["spec"]["learner"][name]
+    del record["spec"]["algorithm"]["maxStaleness"]
+    spec = resolve(job, parse_job(yaml_format.dump(record), source="job.yaml", is_recorded=True)).spec
+    assert job.spec.learner.adam_epsilon == 1e-15
+    assert (spec.learner.adam_epsilon, spec.learner.warmup_steps, spec.learner.stop_on_collapse) == (1e-8, 0, False)
+    assert spec.algorithm.max_staleness == 0
 
 
 def test_the_same_batch_may_be_written_in_samples():

@@ -5,7 +5,7 @@ import json
 import pytest
 from health_records import PYTHON, job_spec
 
-from gvm_api.job_file.kept import with_recorded_defaults
+from gvm_api.job_file.kept import resolve
 from gvm_api.job_file.reward_use import ignored_parts, undefined_correctness
 from gvm_api.load import parse_job
 from gvm_api.spec import API_VERSION, KIND
@@ -50,7 +50,7 @@ def test_a_run_of_an_earlier_release_keeps_its_threshold_and_its_ranking(thresho
     recorded = job(written).spec.model_dump(mode="json", exclude_none=True)
     recorded["reward"]["acceptThreshold"] = threshold
     del recorded["evaluation"]["metric"]
-    resumed = with_recorded_defaults(job(written), job(recorded, is_recorded=True)).spec
+    resumed = resolve(job(written), job(recorded, is_recorded=True)).spec
     assert (resumed.reward.deciding.accept_threshold, resumed.evaluation.metric) == (threshold, "accuracy")
 
 
