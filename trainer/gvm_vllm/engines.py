@@ -61,13 +61,13 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
 
     _shards: list[Shard]
     _paths: list[Path]
-    _served: ServedAdapter | None = None
+    served: ServedAdapter | None = None
 
     def __init__(self, *arguments: Any, **settings: Any) -> None:
         super().__init__(*arguments, **settings)
         self.adapter_inputs = AdapterInputs()
         if self.vllm_config.lora_config is not None:
-            self._served = ServedAdapter(self.model)
+            self.served = ServedAdapter(self.model)
 
     @abstractmethod
     def _fetch(self, shards: Sequence[Shard]) -> list[Path]:
@@ -106,8 +106,8 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
             adapter = dict(weights)
             self._record_inputs(adapter)
             weights = iter(adapter.items())
-        if self._served is not None:
-            self._served.replace(weights)
+        if self.served is not None:
+            self.served.replace(weights)
             return
         try:
             load = load_in_place if has_adapter and can_load_in_place(self.model, self.model_config) else reload

@@ -30,10 +30,12 @@ def of_worker(worker: Any) -> dict[str, Fingerprints]:
 
     engine = worker.weight_transfer_engine
     inputs = engine.adapter_inputs if isinstance(engine, StagedEngine) else AdapterInputs()
+    served = engine.served if isinstance(engine, StagedEngine) else None
+    adapter = served.in_use(worker, inputs.adapter) if served and inputs.adapter else inputs.adapter
     # Some quantised parameters pose as ordinary ones, but keep their numbers elsewhere.
     is_quantised = worker.model_config.quantization
     held = {"parameters": {}} if is_quantised else of_model(worker.get_model(), worker.parallel_config)
-    return held | {"base": inputs.base, "adapter": inputs.adapter, "merged": inputs.merged}
+    return held | {"base": inputs.base, "adapter": adapter, "merged": inputs.merged}
 
 
 def of_model(model: Any, parallel: Any) -> dict[str, Fingerprints]:

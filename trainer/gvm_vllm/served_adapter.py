@@ -3,8 +3,8 @@
 The model's weights never change, so a weight sync only pauses the server for as long as it takes to read the adapter.
 
 All requests for the served model name the same adapter, from the start of the server on, when it adds nothing yet. A
-request that waits during a weight sync therefore uses the weights whose version it reports. vLLM drops its copy of the
-adapter at the end of each weight update, and loads the current one from its folder when the next request needs it.
+request that waits during a weight sync therefore uses the weights whose version it reports. The sync drops vLLM's copy
+of the adapter, and vLLM loads the current one from its folder when it is next needed.
 """
 
 import json
@@ -19,6 +19,7 @@ from torch import Tensor
 from vllm.lora.request import LoRARequest
 
 from gvm_api import env
+from gvm_vllm.fingerprints import Fingerprints, fingerprint
 from gvm_vllm.shards import WeightsRejectedError
 
 if TYPE_CHECKING:
@@ -33,6 +34,10 @@ def _folder() -> Path:
     return env.weights_dir() / f"gvm-adapter-{os.environ.get(env.PORT, '')}"
 
 
+def _request(name: str) -> LoRARequest:
+    return LoRARequest(lora_name=name, lora_int_id=_ID, lora_path=str(_folder()))
+
+
 class AdapterAsPolicy:
     """Makes the served model's name mean the model with its adapter. ASGI middleware for `--middleware`."""
 
@@ -44,7 +49,7 @@ class AdapterAsPolicy:
         if scope["type"] == "lifespan":
             models = scope["app"].state.openai_serving_models
             name = models.model_name()
-            models.lora_requests[name] = LoRARequest(lora_name=name, lora_int_id=_ID, lora_path=str(_folder()))
+            models.lora_requests[name] = _request(name)
         await self._app(scope, receive, send)
 
 
@@ -63,6 +68,8 @@ class ServedAdapter:
 
     def __init__(self, model: Any) -> None:
         self._model, manager = model, model.lora_manager
+        self._converted: Fingerprints = {}
+        """The last adapter that was received, in vLLM's layers and precision."""
         # vLLM needs at least one layer of a known kind in an adapter, and ignores those that the model does not have.
         kind = min(manager.supported_lora_modules)
         layer = f"no_layer.{manager.packed_modules_mapping.get(kind, [kind])[0]}"
@@ -92,6 +99,17 @@ class ServedAdapter:
                 "model.lora.targetModules"
             )
         _write(matrices)
+        manager.remove_all_adapters()  # vLLM never reads an adapter again that it has loaded
+        self._converted = _fingerprints(loaded)
+
+    def in_use(self, worker: Any, received: Fingerprints) -> Fingerprints:
+        """The fingerprints of the adapter that the next request gets.
+
+        vLLM converts and renames the matrices. So these are the `received` ones if it holds exactly their conversion.
+        """
+        worker.add_lora(_request("policy"))  # as each step does
+        held = _fingerprints(self._model.lora_manager.get_adapter(_ID))
+        return received if sorted(held.values()) == sorted(self._converted.values()) else held
 
     def _split_fused_layers(self, adapter: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
         """vLLM's loader only knows the parts of a fused layer, even if the model's files have it whole, as GLM-4's."""
@@ -122,6 +140,17 @@ class ServedAdapter:
             dtype=config.lora_dtype,
             weights_mapper=None if names is None else names.get_rename_mapper(),
         )
+
+
+def _fingerprints(adapter: Any) -> Fingerprints:
+    """Those of a LoRAModel. Once it is registered, a fused layer has lists with a matrix or None for each part."""
+    return {
+        f"{name}.{part}.{kind}": fingerprint(matrix)
+        for name, layer in adapter.loras.items()
+        for kind, matrices in (("lora_A", layer.lora_a), ("lora_B", layer.lora_b))
+        for part, matrix in enumerate(matrices if isinstance(matrices, list) else [matrices])
+        if matrix is not None
+    }
 
 
 def _settings(matrices: dict[str, Tensor]) -> dict[str, Any]:
