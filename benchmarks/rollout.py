@@ -28,6 +28,7 @@ from transformers import AutoTokenizer
 
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.roles import USUAL_CONCURRENCY
 from gvm_tasks.datatypes.samples import Group, Prompt, Stage
 from gvm_tasks.environments.single_turn import SingleTurn
 from gvm_tasks.prompts.loading import load_prompts
@@ -58,7 +59,7 @@ class Learner:
         return RolloutClient(
             [self.url],
             max_tokens=rollout.max_response_tokens,
-            concurrency=rollout.concurrency,
+            concurrency=rollout.concurrency or USUAL_CONCURRENCY,
             timeout_seconds=300,
             retries=2,
         )

@@ -949,8 +949,8 @@ spec:
                     type: integer
                     description: 'How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and training take turns. 1: the servers draw the next iteration''s
                       samples while the learner trains, and importance weights correct for the older policy. With a larger value k, they draw up to k iterations ahead and load new weights in mid-response,
-                      so that none waits for the longest response. Timing then affects the results, and it needs weightSync.backend http or filesystem. Policy gvm_paper needs 0. Unset: 1 if servers and
-                      learner have separate GPUs, else 0.'
+                      so that none waits for the longest response. Timing then affects the results, and it needs weightSync.backend http or filesystem. Policy gvm_paper needs 0, and so do servers and a
+                      learner that take turns on shared GPUs. Unset: 1 if they have separate GPUs, else 0.'
                     minimum: 0
                   seed:
                     type: integer
@@ -1456,9 +1456,8 @@ spec:
                     default: 1
                   colocate:
                     type: boolean
-                    description: 'Let servers and learner take turns on the same GPUs: the servers sleep while the learner trains, and the learner moves its memory to the host while they sample. The job
-                      needs half the GPUs, but each switch takes a few seconds, and the host needs memory for a copy of the model per server. In a cluster, the servers run in the learner''s pod, which gets
-                      the CPU and memory of both. Servers on CPUs do not sleep.'
+                    description: Let servers and learner share the same GPUs. If both fit, they stay there. Otherwise they take turns, and each moves its memory to the host meanwhile, which takes a few
+                      seconds. `gvm plan` says which. In a cluster, the servers run in the learner's pod, which gets the CPU and memory of both.
                   maxResponseTokens:
                     type: integer
                     description: Longest response, in tokens. Longer ones are cut off there and judged as they are. The default is that of the paper's code.
@@ -1491,8 +1490,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   concurrency:
                     type: integer
-                    description: Most responses that one server generates at the same time (vLLM's max-num-seqs), for each copy of the model if engineArgs sets data-parallel-size. The learner sends fewer
-                      if no more of the usual length fit the server's KV cache. Raise it for small models on large GPUs, and lower it if a server runs out of GPU memory.
+                    description: 'Most responses that one server generates at the same time, for each copy of the model if engineArgs sets data-parallel-size. The learner sends fewer if no more of the usual
+                      length fit the server''s KV cache. Lower it if a server runs out of GPU memory. Unset: 256, and up to 1024 on GPUs of 80 GB or more, as the cache allows.'
                     minimum: 1
                   requestTimeoutSeconds:
                     type: number
@@ -2571,9 +2570,8 @@ spec:
                 \ to match, or colocate: false"
             - rule: '!((has(self.rollout.colocate)?self.rollout.colocate:false)&&!((!has(self.learner.zeroStage)||self.learner.zeroStage in [1,2])))'
               message: 'rollout.colocate works only with learner.zeroStage 1 or 2, not 0 or 3, because DeepSpeed must move the learner''s memory; set zeroStage: 2, or colocate: false'
-            - rule: '!((has(self.rollout.colocate)?self.rollout.colocate:false)&&((has(self.weightSync.backend)&&self.weightSync.backend==''nccl'')||0.0<double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))))'
-              message: 'rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or
-                colocate: false'
+            - rule: '!((has(self.rollout.colocate)?self.rollout.colocate:false)&&(has(self.weightSync.backend)&&self.weightSync.backend==''nccl''))'
+              message: 'rollout.colocate puts servers and learner on the same GPUs, but weightSync.backend nccl only connects different ones; set backend: http, or colocate: false'
             - rule: '!(has(self.model.lora)&&(has(self.model.lora.serving)&&self.model.lora.serving==''adapter'')&&(has(self.weightSync.backend)&&self.weightSync.backend==''nccl''))'
               message: 'model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights; set backend: http, or serving: merged'
             - rule: '!(has(self.model.lora)&&(has(self.model.lora.serving)&&self.model.lora.serving==''adapter'')&&(has(self.model.dtype)&&self.model.dtype==''float32'')&&0.0<double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
@@ -3147,7 +3145,7 @@ spec:
           message: spec.rollout.stop cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.stopTokenIds)?self.spec.rollout.stopTokenIds:[])==(has(oldSelf.spec.rollout.stopTokenIds)?oldSelf.spec.rollout.stopTokenIds:[])'
           message: spec.rollout.stopTokenIds cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.concurrency)?self.spec.rollout.concurrency:256)==(has(oldSelf.spec.rollout.concurrency)?oldSelf.spec.rollout.concurrency:256)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.rollout.concurrency)||has(oldSelf.spec.rollout.concurrency)&&self.spec.rollout.concurrency==oldSelf.spec.rollout.concurrency)'
           message: 'spec.rollout.concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.requestTimeoutSeconds)?self.spec.rollout.requestTimeoutSeconds:600.0)==(has(oldSelf.spec.rollout.requestTimeoutSeconds)?oldSelf.spec.rollout.requestTimeoutSeconds:600.0)'
           message: 'spec.rollout.requestTimeoutSeconds cannot be changed while the job runs; set suspend: true first'

@@ -54,6 +54,7 @@ from gvm_trainer.weight_sync.contract import SyncResult, Weights
 
 LENGTHS = ((4096, 16_384), (8192, 16_384), (8192, 32_768))
 """The mean and the limit of a response."""
+_CONCURRENCY = 256
 _PER_UPDATE, _NUM_PROMPTS, _MEASURED_UPDATES = 1024, 16_384, 12
 _SHAPE = model_shape(CONFIGS["Qwen3-8B"])
 _POLICY = stand_ins.ROOT / "examples/arithmetic/policy"
@@ -96,9 +97,11 @@ def _layouts(
     algorithm: dict[str, Any], limit: int, num_gpus: int, assumed: Assumptions
 ) -> Iterator[tuple[GVMTrainingJob, Estimate]]:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm}
-    job = GVMTrainingJob.model_validate(_manifest(spec | {"rollout": {"maxResponseTokens": limit}}))
+    job = GVMTrainingJob.model_validate(
+        _manifest(spec | {"rollout": {"maxResponseTokens": limit, "concurrency": _CONCURRENCY}})
+    )
     machine = Machine(num_gpus=num_gpus, gpu="H100")
-    for split in layout._splits(machine):
+    for split, _ in layout._splits(machine):
         base = with_fields(job.spec, split | {"algorithm.maxStaleness": algorithm["maxStaleness"]})
         if base.rollout.colocate or (learner := layout._fastest_learner(base, _SHAPE, machine, assumed)) is None:
             continue
@@ -201,7 +204,7 @@ class _Run:
     ) -> tuple[float, float, float]:
         """Seconds for a sample, the mean age of a token, and the servers' unused share."""
         rollout = job.spec.rollout
-        self.servers = [Server(self.clock, times, rollout.concurrency) for _ in range(rollout.replicas)]
+        self.servers = [Server(self.clock, times, _CONCURRENCY) for _ in range(rollout.replicas)]
         learner = cast(Any, _Learner(lambda: None, lambda: None, AutoConfig.from_pretrained(_POLICY)))
         with ExitStack() as stack:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))

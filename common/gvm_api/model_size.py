@@ -83,7 +83,7 @@ class ModelSize:
             dense_mlp_width=size("intermediate_size", otherwise=0),
             num_windowed=num_windowed,
             window=(size("sliding_window", otherwise=0) or None) if num_windowed else None,
-            has_state="linear_num_key_heads" in sizes or any(layer in (*_RECURRENT, "hybrid") for layer in layer_types),
+            has_state=_has_state(sizes),
         )
 
     def layer_parameters(self, num_experts: int) -> int:
@@ -169,6 +169,12 @@ def _layer_types(sizes: Mapping[str, Any]) -> Sequence[str]:
     """Empty if the configuration does not list them."""
     from_pattern = [_PATTERN.get(letter, "") for letter in sizes.get("hybrid_override_pattern") or ""]
     return sizes.get("layer_types") or sizes.get("layers_block_type") or from_pattern
+
+
+def _has_state(sizes: Mapping[str, Any]) -> bool:
+    if layer_types := _layer_types(sizes):
+        return any(layer in (*_RECURRENT, "hybrid") for layer in layer_types)
+    return any(name in sizes for name in ("linear_num_key_heads", "mamba_d_state", "state_size"))
 
 
 def _num_dense(sizes: Mapping[str, Any], num_layers: int) -> int:

@@ -18,9 +18,9 @@ data:
       namespace: default
       annotations:
         gvm.rlhflow.dev/derived: algorithm.samplesPerIteration algorithm.maxStaleness
-          algorithm.loss algorithm.clipLow algorithm.clipHigh learner.warmupSteps learner.adamEpsilon
-          learner.gradientCheckpointing reward.acceptThreshold evaluation.metric learner.stopOnCollapse
-          storage.size runPolicy.restartAfterSilenceSeconds
+          algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency learner.warmupSteps
+          learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
+          learner.stopOnCollapse storage.size runPolicy.restartAfterSilenceSeconds
         gvm.rlhflow.dev/chosen: rollout.replicas learner.zeroStage evaluation.everyIterations
           storage.claimRetentionPolicy storage.checkpointEveryIterations
     spec:
@@ -124,7 +124,6 @@ data:
         topP: 1.0
         stop: []
         stopTokenIds: []
-        concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
         sharedMemory: 8Gi
@@ -660,7 +659,7 @@ spec:
         - --max-model-len
         - '112'
         - --max-num-seqs
-        - '256'
+        - '260'
         - --seed
         - '0'
         - --weight-transfer-config

@@ -19,9 +19,10 @@ data:
       annotations:
         gvm.rlhflow.dev/derived: dataset.maxPromptTokens algorithm.baseline algorithm.samplesPerIteration
           algorithm.promptsPerIteration algorithm.updatesPerIteration algorithm.maxStaleness
-          algorithm.loss algorithm.clipLow algorithm.clipHigh learner.learningRate learner.warmupSteps
-          learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens reward.acceptThreshold
-          evaluation.metric learner.stopOnCollapse storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
+          algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency learner.learningRate
+          learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens
+          reward.acceptThreshold evaluation.metric learner.stopOnCollapse storage.size
+          storage.accessModes runPolicy.restartAfterSilenceSeconds
         gvm.rlhflow.dev/chosen: dataset.split allocation.pilotSamples
     spec:
       model:
@@ -175,7 +176,6 @@ data:
         topP: 1.0
         stop: []
         stopTokenIds: []
-        concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
         sharedMemory: 8Gi
@@ -693,8 +693,6 @@ spec:
         - bfloat16
         - --max-model-len
         - '5120'
-        - --max-num-seqs
-        - '256'
         - --seed
         - '7'
         - --weight-transfer-config
@@ -706,11 +704,11 @@ spec:
         - priority
         - --uvicorn-log-level
         - warning
+        - --gpu-memory-utilization
+        - '0.85'
         - --trust-remote-code
         - --revision
         - 12345e6a
-        - --gpu-memory-utilization
-        - '0.85'
         - --enable-prefix-caching
         - --enable-log-requests
         - --middleware

@@ -110,8 +110,7 @@ BAD: list[tuple[Changes, str, str]] = [
     ({**COLOCATED, "spec/rollout/replicas": 3}, "spec", "rollout.colocate needs the same number of GPUs"),
     ({**COLOCATED, "spec/learner/replicas": 2}, "spec", "rollout.colocate needs the same number of GPUs"),
     ({**COLOCATED, "spec/learner/zeroStage": 3}, "spec", "rollout.colocate works only with"),
-    ({**COLOCATED, "spec/algorithm/maxStaleness": 1}, "spec", "rollout.colocate lets only servers or learner"),
-    ({**COLOCATED, "spec/weightSync/backend": "nccl"}, "spec", "rollout.colocate lets only servers or learner"),
+    ({**COLOCATED, "spec/weightSync/backend": "nccl"}, "spec", "rollout.colocate puts servers and learner on the same"),
     (
         {"spec/learner/resources/claims": [{"name": "a"}, {"name": "b"}]},
         "spec",
@@ -443,6 +442,7 @@ GOOD_CHANGES: list[Changes] = [
     COLOCATED,
     {"spec/rollout/colocate": True},
     COLOCATED | {"spec/learner/offload": "optimizer"},
+    COLOCATED | {"spec/algorithm/maxStaleness": 1},
     {"spec/evaluation": {"stop": {"patience": 1}}},
     {"spec/evaluation": {"datasets": [{"name": "heldout", "holdOut": 5}]}},
     {"spec/evaluation": {"datasets": [_SET], "metric": "reward", "stop": {"atReward": 0}}},

@@ -17,13 +17,14 @@ class FakeServer:
         self.is_open = False
         self.health = 200
         self.nccl_version = 22907
+        self.info = {"can_sleep": True, "memory_share": 0.92}
         self.fail: Callable[[str], tuple[int, str] | None] = dict[str, tuple[int, str]]().get
         owner = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 body = {"weight_version": owner.version, "world_size": 2, "nccl_version": owner.nccl_version}
-                self._answer(owner.health if self.path == "/health" else 200, json.dumps(body))
+                self._answer(owner.health if self.path == "/health" else 200, json.dumps(body | owner.info))
 
             def do_POST(self) -> None:
                 length = int(self.headers.get("Content-Length", 0))

@@ -43,7 +43,7 @@ from gvm_trainer.steps.collapse_guard import CollapseGuard, task_fingerprint
 from gvm_trainer.steps.evaluation import Evaluator
 from gvm_trainer.steps.update import Updater
 from gvm_trainer.trials.choice import train_or_try
-from gvm_trainer.weight_sync.colocation import Turns, with_gpu_turns
+from gvm_trainer.weight_sync.colocation import Room, Turns, for_updates, takes_turns, with_gpu_turns
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
@@ -68,6 +68,7 @@ async def lead(
     held_out: dict[str, PromptSet],
     pins: RunPins,
     connect: Connect = connect_to_peers,
+    room: Room | None = None,
 ) -> None:
     """Rank 0: connect to the servers and the allocator, and run the loop."""
     sets = decided_sets(held_out)
@@ -75,8 +76,8 @@ async def lead(
     spec = fitted(job.spec, largest_draw(job.spec, training.sizes))
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples, sets=sets)  # creates the directory
     wake: Wake = None
-    if spec.rollout.sleeps:
-        turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
+    if room and room.sleeping:
+        turns = Turns(collective, room.sleeping, timeout_seconds=spec.weight_sync.timeout_seconds)
         collective, wake = with_gpu_turns(collective, turns), turns.servers
     async with AsyncExitStack() as stack:
         peers = await connect(stack, job, settings, end_of_turn(tokenizer, spec.dataset), wake)
@@ -111,6 +112,8 @@ async def _build_loop(
     data = await setup.prepare_run(held_out)
     reward = await setup.open_reward()
     reporter, prices, mirror = await setup.open_reporter(measures)
+    if not takes_turns(collective):
+        prices = replace(prices, hand_over=0.0)
     if data.warning:
         reporter.warn(data.warning)
     parity = ParityCheck(spec=spec, client=client, collective=collective, metrics=measures, training=setup.training)
@@ -142,7 +145,7 @@ async def _build_loop(
             spec,
             method.estimator,
             method.extensions,
-            collective=collective,
+            collective=for_updates(collective, spec),
             reporter=reporter,
             parity=parity,
             has_plain_scale=bool(setup.pins.has_plain_scale),

@@ -22,8 +22,8 @@ class Peers:
     sync: WeightSync
 
 
-Wake = Callable[[], Awaitable[None]] | None
-"""Wakes the servers, if they share their GPUs with the learner."""
+Wake = Callable[[], Awaitable[bool]] | None
+"""Wakes the servers, if they take turns with the learner. See `Turns.servers`."""
 
 Connect = Callable[[AsyncExitStack, GVMTrainingJob, env.LearnerEnv, int | None, Wake], Awaitable[Peers]]
 """Connects to the services for as long as the stack is open. The number is the result of `end_of_turn`."""
@@ -33,7 +33,7 @@ async def connect_to_peers(
     stack: AsyncExitStack, job: GVMTrainingJob, settings: env.LearnerEnv, turn_end: int | None, wake: Wake
 ) -> Peers:
     """Connect to the servers and the allocator at the addresses in the environment."""
-    spec = job.spec
+    spec, concurrency = job.spec, job.spec.rollout.fixed_concurrency
     sync = weight_sync(spec.weight_sync, settings, mid_response=spec.algorithm.max_staleness > 1)
     stack.callback(sync.close)
     client = await stack.enter_async_context(
@@ -42,7 +42,8 @@ async def connect_to_peers(
             max_tokens=spec.rollout.max_response_tokens,
             temperature=spec.rollout.temperature,
             top_p=spec.rollout.top_p,
-            concurrency=spec.rollout.concurrency * spec.rollout.data_parallel_size,
+            concurrency=concurrency and concurrency * spec.rollout.data_parallel_size,
+            num_probes=spec.num_probes,
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=spec.rollout.request_retries,
             stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),

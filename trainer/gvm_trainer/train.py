@@ -48,7 +48,7 @@ from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_writer import job_to_run
 from gvm_trainer.records.server_metrics import add_server_metrics
 from gvm_trainer.records.startup import load_with_progress, reported_startup
-from gvm_trainer.weight_sync.colocation import put_to_sleep
+from gvm_trainer.weight_sync.colocation import Room, make_room
 
 logger = logging.getLogger(__name__)
 
@@ -87,8 +87,7 @@ def _run() -> None:
     stop_serving = _serve_metrics(measures, settings) if measures else None
     if job.spec.learner.replicas > 1:
         check_shared(settings.run_dir, gang.rank, partial(_all_gather, gang))
-    if job.spec.rollout.sleeps:
-        _clear_gpus(gang, job.spec, settings)
+    room = _share_gpus(gang, job.spec, settings) if job.spec.rollout.shares_gpus else Room()
     if job.spec.learner.replicas > 1:
         _log_bandwidth(gang)
     with as_invalid_input():
@@ -111,7 +110,7 @@ def _run() -> None:
             gang.follow(engine)
     else:
         with open_collective(gang, engine) as collective, suppress(stopping.StoppedError):
-            asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out, pins))
+            asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out, pins, room=room))
         gang.dismiss()
     if stopping.is_requested():
         stopping.end_process()
@@ -170,17 +169,16 @@ def _log_bandwidth(gang: Gang) -> None:
         logger.info("an all-reduce between the learner's nodes reaches %.3g Gbit/s", slowest * 8 / 1e9)
 
 
-def _clear_gpus(gang: Gang, spec: JobSpec, settings: env.LearnerEnv) -> None:
-    """Wait for the servers, which load first, and make them free the GPUs for this gang."""
+def _share_gpus(gang: Gang, spec: JobSpec, settings: env.LearnerEnv) -> Room:
+    """Wait for the servers, which load first, and take the room that they leave on the GPUs."""
+    rooms = [asyncio.run(make_room(settings.rollout_urls, spec)) if gang.is_leader else Room()]
+    dist.broadcast_object_list(rooms, src=0, group=gang.control)
+    (room,) = rooms
+    room.keep_within(gang.device)
     if gang.is_leader:
-        asyncio.run(
-            put_to_sleep(
-                settings.rollout_urls,
-                startup_seconds=spec.run_policy.startup_deadline_seconds,
-                timeout_seconds=spec.weight_sync.timeout_seconds,
-            )
-        )
-    gang.wait()
+        how = "take turns on the GPUs" if room.sleeping else f"stay on the GPUs, of which servers hold {room.taken:.0%}"
+        logger.info("servers and learner %s", how)
+    return room
 
 
 def _serve_metrics(measures: LearnerMetrics, settings: env.LearnerEnv) -> prometheus.Stop | None:

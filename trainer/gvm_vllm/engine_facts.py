@@ -1,4 +1,4 @@
-"""What the learner needs to know about a server: the size of its cache, its NCCL, and whether it is working."""
+"""What the learner needs to know about a server: its places and memory, its NCCL, and whether it is working."""
 
 import time
 from functools import lru_cache
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 _PROGRESS = ("vllm:generation_tokens", "vllm:prompt_tokens")
 
 
-def describe(config: VllmConfig) -> dict[str, int | str | None]:
+def describe(config: VllmConfig) -> dict[str, float | str | None]:
     """The answer to `GET /gvm/v1/info`. What a server does not have, or does not use, is None."""
     from vllm import __version__
 
@@ -18,6 +18,9 @@ def describe(config: VllmConfig) -> dict[str, int | str | None]:
     return {
         "vllm_version": __version__,
         "cache_tokens": tokens and tokens * config.parallel_config.data_parallel_size,
+        "places": config.scheduler_config.max_num_seqs * config.parallel_config.data_parallel_size,
+        "memory_share": config.cache_config.gpu_memory_utilization,
+        "can_sleep": config.model_config.enable_sleep_mode,
         "nccl_version": _nccl_version() if transfer is not None and transfer.backend == "nccl" else None,
     }
 

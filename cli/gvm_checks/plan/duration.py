@@ -167,8 +167,9 @@ def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_by
     per_server = work.bytes_per_sync / num_servers
     if spec.rollout.colocate:
         seconds = work.num_hand_overs * hand_over + per_server / assumed.disk
-        hand_overs = counted(work.num_hand_overs, "hand-over")
-        bound = f"the local disk, and {hand_overs} in which learner and servers move between GPU and host"
+        bound, hand_overs = "the local disk", counted(work.num_hand_overs, "hand-over")
+        if work.num_hand_overs:
+            bound += f", and {hand_overs} in which learner and servers move between GPU and host"
     elif spec.weight_sync.backend == "nccl":
         seconds, bound = per_server / assumed.interconnect, "NCCL's broadcast"
     else:  # with http, the other servers get them from the first ones, at the same time

@@ -5,18 +5,18 @@ from dataclasses import dataclass
 
 from gvm_api import resolved
 from gvm_api.errors import SpecError
-from gvm_api.gpu_time.server_memory import ServerMemory
+from gvm_api.gpu_time.server_memory import CUDA_CONTEXT, ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.duration import Stage, allocation, evaluation, sampling, training, weight_sync
+from gvm_checks.plan.fields import with_fields
+from gvm_checks.plan.gpu_sharing import server_beside_learner
 from gvm_checks.plan.gpus import GB, GPUS
 from gvm_checks.plan.learner import LearnerMemory, learner_memory, offloaded_bytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.servers import server_memory
 from gvm_checks.plan.workload import Assumptions, Workload, workload
 
-_CONTEXT = round(1.5 * GB)
-"""Bytes that CUDA and NCCL keep on a GPU, and that torch cannot use."""
 _ASLEEP = 2 * GB
 """Bytes that a sleeping server keeps: its own CUDA context and graphs. An estimate."""
 
@@ -27,7 +27,9 @@ class Estimate:
 
     gpu: str
     is_shared: bool
-    """Whether servers and learner take turns on the same GPUs."""
+    """Whether servers and learner use the same GPUs."""
+    takes_turns: bool
+    """Whether each leaves them while the other works."""
     is_overlapped: bool
     """Whether servers draw the next samples while the learner trains."""
     has_lead: bool
@@ -42,7 +44,7 @@ class Estimate:
     """Bytes in the host memory of each of the learner's pods."""
     server: ServerMemory
     left_by_learner: int
-    """Bytes that a colocated learner keeps on the GPU while the servers sample."""
+    """Bytes that the learner keeps on a shared GPU while the servers sample."""
     work: Workload
     stages: tuple[Stage, ...]
     """Those in which GPUs work: sampling, training and the weight sync."""
@@ -53,7 +55,7 @@ class Estimate:
     @property
     def learner_parts(self) -> Mapping[str, int]:
         """Bytes on a learner's GPU at the peak, by part."""
-        return learner_parts(self.learner, is_shared=self.is_shared)
+        return learner_parts(self.learner, takes_turns=self.takes_turns)
 
     @property
     def learner_fits(self) -> bool:
@@ -66,6 +68,11 @@ class Estimate:
         return self.server.num_sequences >= 1 and self.server.usable + self.left_by_learner <= GPUS[self.gpu].memory
 
     @property
+    def can_overlap(self) -> bool:
+        """False if the job samples during training, although the roles have to take turns."""
+        return not (self.is_overlapped and self.takes_turns)
+
+    @property
     def num_gpus(self) -> int:
         """GPUs that the job requests."""
         return self.num_learner_gpus + (0 if self.is_shared else self.num_server_gpus)
@@ -74,7 +81,7 @@ class Estimate:
     def seconds(self) -> float:
         """Seconds per iteration."""
         sampling, training, sync = (stage.seconds for stage in self.stages)
-        if not self.is_overlapped:
+        if self.is_shared or not self.is_overlapped:  # two processes share a GPU's time
             return sampling + training + sync + self.allocation.seconds
         if self.has_lead:
             return max(sampling + (0.0 if self.sends_ahead else sync), training + sync + self.allocation.seconds)
@@ -100,28 +107,34 @@ class Estimate:
         return 1 - busy / (self.run_seconds * self.num_gpus)
 
 
-def learner_parts(learner: LearnerMemory, *, is_shared: bool) -> Mapping[str, int]:
+def learner_parts(learner: LearnerMemory, *, takes_turns: bool) -> Mapping[str, int]:
     """Bytes on a learner's GPU at the peak, including those that are not torch's."""
-    return {**learner.parts(), "CUDA": _CONTEXT, **({"sleeping server": _ASLEEP} if is_shared else {})}
+    return {**learner.parts(), "CUDA": CUDA_CONTEXT, **({"sleeping server": _ASLEEP} if takes_turns else {})}
 
 
 def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumptions) -> Estimate:
     """Calculate the estimate for a GPU in `GPUS`."""
     spec, card = job.spec, GPUS[gpu]
     value_bytes = resolved.value_bytes(spec.model, on_gpu=True)
-    server = server_memory(spec, shape, longest=spec.longest_sequence, value_bytes=value_bytes, gpu_memory=card.memory)
-    work = workload(spec, shape, assumed, value_bytes=value_bytes)
+    alone = server_memory(spec, shape, longest=spec.longest_sequence, value_bytes=value_bytes, gpu_memory=card.memory)
+    staying = server_beside_learner(spec, shape, card) if spec.rollout.colocate else None
+    server, takes_turns = staying or alone, spec.rollout.colocate and staying is None
+    moving = with_fields(spec, {"rollout.colocate": takes_turns})  # roles that stay move as little as those apart
+    work = workload(moving, shape, assumed, value_bytes=value_bytes)
     learner = learner_memory(spec, shape, value_bytes=value_bytes)
     # An offloaded optimiser leaves a buffer of the size of the largest trained matrix on the GPU.
     buffer = value_bytes * shape.vocabulary_parameters * (spec.learner.offload != "none" and spec.model.lora is None)
+    kept = GB + buffer if takes_turns else learner.peak + CUDA_CONTEXT
     hand_over = hand_over_seconds(learner.persistent, server.weights)
     trained, allocated = training(spec, shape, card, work, assumed), allocation(spec, work)
     synced = weight_sync(spec, work, assumed, model_bytes=value_bytes * shape.num_parameters, hand_over=hand_over)
     has_lead = spec.algorithm.max_staleness > 1
-    learner_seconds = trained.seconds + synced.seconds + allocated.seconds if has_lead else None
+    learner_seconds = trained.seconds + synced.seconds + allocated.seconds
+    beside = learner_seconds if has_lead and not spec.rollout.colocate else None
     return Estimate(
         gpu=gpu,
         is_shared=spec.rollout.colocate,
+        takes_turns=takes_turns,
         is_overlapped=spec.algorithm.max_staleness > 0,
         has_lead=has_lead,
         sends_ahead=spec.algorithm.max_staleness > 0
@@ -131,13 +144,13 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,
         learner=learner,
-        offloaded=offloaded_bytes(spec, shape, value_bytes=value_bytes),
+        offloaded=offloaded_bytes(moving, shape, value_bytes=value_bytes),
         server=server,
-        left_by_learner=GB + buffer if spec.rollout.colocate else 0,
+        left_by_learner=kept if spec.rollout.colocate else 0,
         work=work,
         allocation=allocated,
         evaluation=evaluation(spec, shape, card, server, work, assumed),
-        stages=(sampling(spec, shape, card, server, work, assumed, learner_seconds=learner_seconds), trained, synced),
+        stages=(sampling(spec, shape, card, server, work, assumed, learner_seconds=beside), trained, synced),
     )
 
 

@@ -8,6 +8,7 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.duration import training
 from gvm_checks.plan.estimate import estimate, learner_parts
 from gvm_checks.plan.fields import Fields, with_fields
+from gvm_checks.plan.gpu_sharing import margin, server_beside_learner
 from gvm_checks.plan.gpus import GPUS, GPUS_PER_NODE
 from gvm_checks.plan.learner import learner_memory
 from gvm_checks.plan.machine import Machine
@@ -15,13 +16,12 @@ from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.resources import VALUE_BYTES, pod_gibibytes, resources
 from gvm_checks.plan.workload import Assumptions, workload
 
-_MARGIN = 0.15
-"""Added to the learner's memory other than weights and optimiser, for fragmentation and errors of the plan."""
 _MIN_GAIN = 1.05
 """A less usual setting must be faster by this factor, because the plan cannot resolve smaller differences."""
 _LEAD, _LEAD_GAIN = 2, 1.15
 """The maxStaleness for a fleet, and how much faster it must be, because its samples are older."""
 _MICRO_BATCHES = (16_384, 8192, 4096, 32_768, 65_536)
+_ONE_GPU = {"nvidia.com/gpu": 1}
 ONCE = "learner.reduceOncePerUpdate"
 _STATES: tuple[Fields, ...] = (
     {"learner.zeroStage": 2, ONCE: True},
@@ -44,8 +44,8 @@ def cheapest_layout(
 ) -> Fields | None:
     """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid."""
     best, least = None, math.inf
-    for split in _splits(machine):
-        settings = _fastest_learner(with_fields(job.spec, split), shape, machine, assumed)
+    for split, stays in _splits(machine):
+        settings = _fastest_learner(with_fields(job.spec, split), shape, machine, assumed, stays=stays)
         if settings is None:
             continue
         with_learner = with_fields(job.spec, split | settings)
@@ -71,7 +71,7 @@ def unsized_layout(job: GVMTrainingJob, machine: Machine) -> Fields:
     per_node = math.ceil(machine.num_gpus / 2) // num_nodes
     num_servers = machine.num_gpus - num_nodes * per_node
     fields = _split(num_nodes, per_node, colocate=not num_servers)
-    fields |= {"rollout.replicas": max(1, num_servers), "rollout.resources.limits": {"nvidia.com/gpu": 1}}
+    fields |= {"rollout.replicas": max(1, num_servers), "rollout.resources.limits": _ONE_GPU}
     learner_gib, server_gib = 64 * per_node, 32
     node_gib = learner_gib + server_gib * max(1, min(num_servers, machine.nodes[0] - per_node))
     share = min(1, (machine.host_memory / 2**30 - 1) / node_gib) if machine.host_memory else 1  # 1 GiB: the allocator
@@ -79,14 +79,15 @@ def unsized_layout(job: GVMTrainingJob, machine: Machine) -> Fields:
     return fields | resources(with_fields(job.spec, fields), requested, usual=(learner_gib, server_gib))
 
 
-def _splits(machine: Machine) -> Iterator[Fields]:
-    """Each size of the learner, on as few nodes as possible."""
+def _splits(machine: Machine) -> Iterator[tuple[Fields, bool]]:
+    """Each size of the learner, on as few nodes as possible, and whether it must leave room for a server."""
     for num_learners in range(1, machine.num_gpus):
         num_nodes = math.ceil(num_learners / GPUS_PER_NODE)
         per_node, remainder = divmod(num_learners, num_nodes)
         if not remainder and per_node <= machine.nodes[num_nodes - 1]:
-            yield _split(num_nodes, per_node, colocate=False)
-    yield _split(1, machine.nodes[0], colocate=True)
+            yield _split(num_nodes, per_node, colocate=False), False
+    for stays in (True, False):
+        yield _split(1, machine.nodes[0], colocate=True), stays
 
 
 def _split(num_nodes: int, per_node: int, *, colocate: bool) -> Fields:
@@ -111,17 +112,22 @@ def learner_settings(base: JobSpec, shape: ModelShape) -> Iterator[Fields]:
         yield {**state, **activations, "learner.microBatchTokens": tokens}
 
 
-def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine, assumed: Assumptions) -> Fields | None:
+def _fastest_learner(
+    base: JobSpec, shape: ModelShape, machine: Machine, assumed: Assumptions, *, stays: bool = False
+) -> Fields | None:
     card, best, least = GPUS[machine.gpu], None, math.inf
     for fields in learner_settings(base, shape):
         spec = with_fields(base, fields)
         memory = learner_memory(spec, shape, value_bytes=VALUE_BYTES)
-        peak = sum(learner_parts(memory, is_shared=spec.rollout.colocate).values())
-        if peak + _MARGIN * (peak - memory.persistent) > card.memory:
+        peak = sum(learner_parts(memory, takes_turns=spec.rollout.colocate).values())
+        if peak + margin(peak, memory) > card.memory:
             continue
         work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
         seconds = training(spec, shape, card, work, assumed).seconds
-        if seconds * _MIN_GAIN < least and _fits_host(spec, shape, machine):
+        if seconds * _MIN_GAIN >= least or not _fits_host(spec, shape, machine):
+            continue
+        servers = {"rollout.replicas": spec.learner.processes_per_node, "rollout.resources.limits": _ONE_GPU}
+        if not stays or server_beside_learner(with_fields(spec, servers), shape, card):
             best, least = fields, seconds
     return best
 

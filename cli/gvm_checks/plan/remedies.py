@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
-from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE_TAKEN
+from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE_TAKEN, SLEEP_MODE
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.paths import value_at
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec
@@ -18,6 +18,8 @@ from gvm_checks.plan.layout import ONCE, learner_settings
 from gvm_checks.plan.learner import host_gibibytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.workload import Assumptions
+
+_IN_TURN: Fields = {"algorithm.maxStaleness": 0}
 
 
 def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: Assumptions) -> list[str]:
@@ -31,6 +33,12 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
             f"spec.learner: needs {sum(planned.learner_parts.values()) / GB:.1f} GB on each GPU, including {most}, but "
             f"the {planned.gpu} has {memory:g} GB; {fix}"
         )
+    elif not planned.can_overlap:
+        fix = _first_that_helps(job, shape, planned.gpu, assumed, _overlap_remedies(job, shape), "can_overlap")
+        lines.append(
+            f"spec.algorithm.maxStaleness: {job.spec.algorithm.max_staleness} samples during training, but servers and "
+            f"learner have to take turns on the {planned.gpu}; {fix}"
+        )
     if more := _host_remedy(job, shape, planned):
         lines.append(
             f"spec.learner.resources.limits.memory: {job.spec.learner.resources.limits['memory']} is less than the "
@@ -42,6 +50,11 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
         lines.append(
             f"spec.rollout: {split} GPUs cannot share the {shape.num_heads} attention heads ({shape.num_pairs} of keys "
             f"and values) and an MLP width of {shape.mlp_width}; set rollout.engineArgs.tensor-parallel-size: {fitting}"
+        )
+    elif not planned.servers_fit and planned.is_shared and not planned.takes_turns:
+        lines.append(
+            f"spec.rollout.engineArgs.{SLEEP_MODE}: false keeps the servers beside the learner, but both do not fit "
+            f"the {planned.gpu} of {memory:g} GB; remove it"
         )
     elif not planned.servers_fit and (cache := job.spec.rollout.engine_args.get(FIXED_CACHE)):
         fault = "holds no sequence of full length"
@@ -82,6 +95,12 @@ def _learner_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
     rate = max(ADAPTER_LEARNING_RATE, spec.learner.learning_rate)
     adapter: Fields = {"model.lora": {"rank": LoraSpec().rank}, "learner.learningRate": rate}
     return [*ordered, *(changes | adapter for changes in ordered)]
+
+
+def _overlap_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
+    """Those that cost little time, and leave the training as it is."""
+    costly = {"learner.offload", "model.lora", "model.dtype"}
+    return [*(fields for fields in _learner_remedies(job, shape) if not costly & fields.keys()), _IN_TURN]
 
 
 def _differs(spec: JobSpec, path: str, value: object) -> bool:

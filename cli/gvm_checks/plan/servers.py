@@ -14,7 +14,7 @@ _MAMBA_STATE = 2 * 128
 
 def server_memory(spec: JobSpec, shape: ModelShape, *, longest: int, value_bytes: int, gpu_memory: int) -> ServerMemory:
     """See `gvm_api.gpu_time.server_memory`. `longest` is the longest sequence, prompt and response together."""
-    size = size_of(shape)
+    size = replace(size_of(shape), has_state=bool(shape.details.linear_attention) or shape.has_unknown_layers)
     memory = without_states.server_memory(
         spec, size, value_bytes=value_bytes, gpu_memory=gpu_memory, num_parameters=shape.num_parameters
     )

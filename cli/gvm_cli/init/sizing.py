@@ -185,6 +185,7 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
         split += f", up to {spec.algorithm.max_staleness} iterations ahead"
     if planned.is_shared:
         split = f"servers and learner share {counted(planned.num_gpus, 'GPU')}"
+        split += " in turns" if planned.takes_turns else ", where both fit"
     trained = "all weights"
     if spec.model.lora is not None:
         trained = "LoRA" if recipe.lora else "LoRA, because all weights do not fit in GPU and host memory"

@@ -43,15 +43,16 @@ def time_table(estimate: Estimate) -> Table:
 
 def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumptions) -> list[str]:
     """Facts that are not in the tables."""
-    work, at_once, concurrency = estimate.work, estimate.server.num_sequences, spec.rollout.concurrency
-    waiting = f", fewer than rollout.concurrency {concurrency}: the others wait if all are long"
-    room = "" if at_once >= concurrency else waiting
+    work, at_once, concurrency = estimate.work, estimate.server.num_sequences, estimate.server.concurrency
+    waiting = "" if at_once >= concurrency else ": the others wait if all are long"
+    room = f", and draws up to {concurrency:,} (rollout.concurrency){waiting}"
     offloaded = _gigabytes(estimate.offloaded)
     apart = f"{estimate.num_learner_gpus} for the learner, {estimate.num_server_gpus} for servers"
     if estimate.has_lead:
         apart += f", which sample up to {spec.algorithm.max_staleness} iterations ahead"
+    shared = "learner and servers " + ("take turns" if estimate.takes_turns else "both stay in memory")
     return [
-        f"{counted(estimate.num_gpus, 'GPU')}: {'learner and servers take turns' if estimate.is_shared else apart}. "
+        f"{counted(estimate.num_gpus, 'GPU')}: {shared if estimate.is_shared else apart}. "
         f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters.",
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
         f"about {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
@@ -121,6 +122,7 @@ def as_object(
             "servers": estimate.num_server_gpus,
             "all": estimate.num_gpus,
         },
+        "takes_turns": estimate.takes_turns,
         "model": _model_object(shape),
         "learner_memory": {**estimate.learner.parts(), "peak": estimate.learner.peak},
         "offloaded_per_pod": estimate.offloaded,

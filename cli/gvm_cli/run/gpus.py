@@ -41,14 +41,14 @@ def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]
     return {name: ",".join(next(free) for _ in range(number)) for name, number in wanted.items()}
 
 
-def in_turns(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> dict[str, str]:
-    """CUDA_VISIBLE_DEVICES for each process, if the learner uses the GPUs of all servers while they sleep.
+def in_common(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> dict[str, str]:
+    """CUDA_VISIBLE_DEVICES for each process, if the learner uses the GPUs of all servers.
 
     Raises:
         InvalidJobError: the machine has no GPUs, or fewer than all servers together request.
 
     Example:
-        in_turns({"rollout-0": 1, "rollout-1": 1}, "learner-0", ["0", "1"])
+        in_common({"rollout-0": 1, "rollout-1": 1}, "learner-0", ["0", "1"])
         # {"rollout-0": "0", "rollout-1": "1", "learner-0": "0,1"}
     """
     if not gpus:
@@ -56,7 +56,7 @@ def in_turns(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> d
             [
                 SpecError(
                     "spec.rollout.colocate",
-                    "this machine has no GPUs, and vLLM servers on a CPU cannot sleep",
+                    "this machine has no GPUs to share",
                     "remove it",
                 )
             ]

@@ -58,8 +58,8 @@ class Layout:
         """CUDA_VISIBLE_DEVICES by name of the process."""
         spec, visible = self._job.spec, gpus.visible_gpus()
         wanted = dict.fromkeys(rollouts, spec.rollout.resources.num_gpus)
-        if spec.rollout.sleeps:
-            return gpus.in_turns(wanted, learners[0], visible)
+        if spec.rollout.shares_gpus:
+            return gpus.in_common(wanted, learners[0], visible)
         return gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
 
     def _environment(self, name: str, container: dict[str, Any]) -> dict[str, str]:

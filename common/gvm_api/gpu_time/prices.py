@@ -25,7 +25,7 @@ class GpuSeconds(NamedTuple):
     trained: float
     """For a token in a forward pass of the learner, and in an update."""
     hand_over: float
-    """Of all GPUs together, for waking a colocated learner and then its servers. 0 if they have separate GPUs."""
+    """Of all GPUs together, for waking a colocated learner and then its servers. 0 unless they may take turns."""
 
 
 def priced_gpu(spec: JobSpec, size: ModelSize) -> Gpu:
@@ -67,7 +67,7 @@ def gpu_seconds(spec: JobSpec, size: ModelSize, speed: Speed, *, gpu_memory: int
         generated=num_gpus * sampling.decoding / (num_samples * response),
         prefilled=forward(prompt + response).seconds(speed),
         trained=forward(prompt + response).in_training(spec).seconds(speed),
-        hand_over=num_gpus * hand_over if rollout.sleeps else 0.0,
+        hand_over=num_gpus * hand_over if rollout.shares_gpus and not spec.algorithm.max_staleness else 0.0,
     )
 
 

@@ -86,7 +86,7 @@ def sampling_time(
     per_server = max(1.0, num_samples / num_servers)
     num_tokens = per_server * response_tokens
     cached = server.cache_per_key * size.keys_seen(prompt_tokens + lengths.mean_position)
-    capacity = max(1.0, min(rollout.concurrency, server.cache / cached))
+    capacity = max(1.0, min(server.concurrency, server.cache / cached))
     at_once = min(capacity, per_server)
     num_steps, num_full_steps = num_tokens / at_once, num_tokens / capacity
 

@@ -8,11 +8,19 @@ from gvm_api.errors import SpecError
 from gvm_api.gpu_time.gpus import GB
 from gvm_api.model_size import ModelSize
 from gvm_api.spec import JobSpec
+from gvm_api.spec.roles import USUAL_CONCURRENCY
 
+SHARE, SLEEP_MODE = "gpu-memory-utilization", "enable-sleep-mode"
 FIXED_CACHE = "kv-cache-memory-bytes"
 """The option with which vLLM takes a cache of a given size, and ignores gpu-memory-utilization."""
 SHARE_TAKEN = 0.92
-"""vLLM's default for gpu-memory-utilization."""
+"""The share of its GPUs that a server gets, unless a learner stays on them. vLLM's default depends on its release."""
+CUDA_CONTEXT = round(1.5 * GB)
+"""Bytes that CUDA and NCCL keep on a GPU for a learner, and that neither its torch nor a server can use."""
+_LARGE_GPU, _MOST_CONCURRENCY = 75 * GB, 1024
+"""From this memory on, a GPU decodes so many responses at once. vLLM's default is the same."""
+_USUAL_LENGTH = 0.25
+"""The share of the longest sequence that a running one holds: it is half done, and ends at half of the limit."""
 _PREFILL_TOKENS = 8192
 """vLLM's default for max-num-batched-tokens on large GPUs."""
 
@@ -30,6 +38,14 @@ class ServerMemory:
     """The key and the value of one token in one layer."""
     cache_per_sequence: float
     """Keys and values of a sequence of full length, and its state in recurrent layers."""
+    concurrency_range: tuple[int, int]
+    """The fewest and the most responses at once that the job, the GPU and the model allow."""
+
+    @property
+    def concurrency(self) -> int:
+        """Responses at once: as many of the usual length as the cache holds, in steps of the fewest."""
+        fewest, most = self.concurrency_range
+        return min(most, max(1, int(self.num_sequences / _USUAL_LENGTH / fewest)) * fewest)
 
     @property
     def cache(self) -> int:
@@ -49,11 +65,35 @@ class ServerMemory:
 def server_memory(
     spec: JobSpec, size: ModelSize, *, value_bytes: int, gpu_memory: int, num_parameters: int | None = None
 ) -> ServerMemory:
+    """`memory_with_options` for the servers of a job."""
+    return memory_with_options(
+        {**spec.rollout.engine_args, "tensor-parallel-size": spec.rollout.tensor_parallel_size},
+        size,
+        longest=spec.longest_sequence,
+        concurrency=spec.rollout.fixed_concurrency,
+        value_bytes=value_bytes,
+        gpu_memory=gpu_memory,
+        num_parameters=num_parameters,
+    )
+
+
+def memory_with_options(
+    options: Mapping[str, object],
+    size: ModelSize,
+    *,
+    longest: int,
+    concurrency: int | None,
+    value_bytes: int,
+    gpu_memory: int,
+    num_parameters: int | None = None,
+) -> ServerMemory:
     """Calculate a server's memory, without the states of recurrent layers.
 
     Args:
-        spec: the job's spec.
+        options: vLLM's options, by their names on its command line.
         size: the model's sizes.
+        longest: tokens of the longest sequence.
+        concurrency: responses at once. None: as the GPU and the cache allow.
         value_bytes: size of a weight, and of a cached value unless kv-cache-dtype says otherwise.
         gpu_memory: memory of one GPU, in bytes.
         num_parameters: the model's exact number, if it is known.
@@ -61,22 +101,31 @@ def server_memory(
     Raises:
         ValueError: a size in engineArgs is not a number.
     """
-    args, tensor, pipeline = spec.rollout.engine_args, spec.rollout.tensor_parallel_size, pipeline_size(spec)
-    cached = 1 if str(args.get("kv-cache-dtype", "auto")).startswith("fp8") else value_bytes
+    tensor, pipeline = (_size(options, f"{kind}-parallel-size", 1) for kind in ("tensor", "pipeline"))
+    # vLLM refuses to start unless the recurrent states of all responses fit.
+    most = _MOST_CONCURRENCY if gpu_memory >= _LARGE_GPU and not size.has_state else USUAL_CONCURRENCY
+    cached = 1 if str(options.get("kv-cache-dtype", "auto")).startswith("fp8") else value_bytes
     # If there are fewer heads than GPUs, several GPUs keep the same ones.
     per_key = 2 * max(1.0, size.num_kv_heads / tensor) * size.head_dim * cached / pipeline
-    prefill = _size(args, "max-num-batched-tokens", _PREFILL_TOKENS)
+    prefill = _size(options, "max-num-batched-tokens", _PREFILL_TOKENS)
     activations = prefill * (2 * size.used_mlp_width / tensor + 4 * size.width) * value_bytes
     weights = (num_parameters or size.num_parameters) * value_bytes // (tensor * pipeline)
-    working_space = int(activations + 2 * 4 * spec.rollout.concurrency * size.num_vocab + GB)
-    cache, share = _size(args, FIXED_CACHE, 0), float(args.get("gpu-memory-utilization", SHARE_TAKEN))
+    working_space = int(activations + 2 * 4 * (concurrency or most) * size.num_vocab + GB)
+    cache, share = _size(options, FIXED_CACHE, 0), float(str(options.get(SHARE, SHARE_TAKEN)))
     return ServerMemory(
         usable=weights + working_space + cache if cache else int(gpu_memory * share),
         weights=weights,
         working_space=working_space,
         cache_per_key=per_key,
-        cache_per_sequence=per_key * size.keys_seen(spec.longest_sequence),
+        cache_per_sequence=per_key * size.keys_seen(longest),
+        concurrency_range=(concurrency or USUAL_CONCURRENCY, concurrency or most),
     )
+
+
+def num_places(concurrency: int, num_probes: int, options: Mapping[str, object]) -> int:
+    """vLLM's max-num-seqs. Probes need places of their own, because a priority evicts no running request."""
+    tokens = str(options.get("max-num-batched-tokens"))  # vLLM demands a token of each step for each place
+    return min(concurrency + num_probes, int(tokens)) if tokens.isdecimal() else concurrency + num_probes
 
 
 def pipeline_size(spec: JobSpec) -> int:

@@ -115,7 +115,7 @@ def kept_settings(job: GVMTrainingJob, continued: GVMTrainingJob) -> list[Change
 
 
 def check_fits(continued: JobSpec, started: JobSpec) -> None:
-    """Raise SpecError if a recorded value does not go with what the job has changed, as overlap with colocation."""
+    """Raise SpecError if a recorded value does not go with what the job has changed, as overlap with gvm_paper."""
     tolerated = {error.problem.finding for error in defaults.conflicts(started)}
     of_sync = (
         error.at(error.field.removeprefix("spec.")) for error in staleness.refusals(continued.model_dump(mode="json"))

@@ -83,7 +83,7 @@ def _updates(spec: JobSpec) -> int:
 
 
 def _staleness(spec: JobSpec) -> int:
-    are_separate = _on_gpus(spec) and spec.rollout.resources.num_gpus > 0
+    are_separate = _on_gpus(spec) and spec.rollout.resources.num_gpus > 0 and not spec.rollout.colocate
     return int(are_separate and _allows(spec, "algorithm.maxStaleness", 1))
 
 
@@ -151,6 +151,7 @@ DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "algorithm.loss": _loss,
     "algorithm.clipLow": lambda spec: 0.0003 if spec.algorithm.loss == "gspo" else 0.2,
     "algorithm.clipHigh": lambda spec: 0.0004 if spec.algorithm.loss == "gspo" else 0.2,
+    "rollout.concurrency": lambda _: None,  # each server chooses, but a run that has recorded a number keeps it
     "learner.learningRate": _learning_rate,
     "learner.warmupSteps": lambda spec: 10 if _on_gpus(spec) else 0,
     "learner.adamEpsilon": lambda spec: ADAM_EPSILON if _on_gpus(spec) else 1e-8,

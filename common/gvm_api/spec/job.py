@@ -106,6 +106,11 @@ class JobSpec(SpecPart):
             raise conflict
 
     @property
+    def num_probes(self) -> int:
+        """Sequences that a server draws at once for a parity probe: some without images, and as many with them."""
+        return self.weight_sync.parity_samples * (1 + self.has_images)
+
+    @property
     def has_images(self) -> bool:
         """Whether prompts may have images, which is the case if any image setting is used."""
         dataset = self.dataset

@@ -15,6 +15,7 @@ from gvm_api.spec.values import Positive
 _TENSOR, _COPIES = "tensor-parallel-size", "data-parallel-size"
 ENGINE_CAPACITY_ARGS = ("gpu-memory-utilization", _TENSOR, "max-num-seqs", "max-num-batched-tokens")
 """The engineArgs that only say how a server uses its machine, and do not affect the samples."""
+USUAL_CONCURRENCY = 256
 
 
 class RolloutSpec(PodSpec):
@@ -27,10 +28,9 @@ class RolloutSpec(PodSpec):
     set."""
 
     colocate: Setup[bool] = False
-    """Let servers and learner take turns on the same GPUs: the servers sleep while the learner trains, and the learner
-    moves its memory to the host while they sample. The job needs half the GPUs, but each switch takes a few seconds,
-    and the host needs memory for a copy of the model per server. In a cluster, the servers run in the learner's
-    pod, which gets the CPU and memory of both. Servers on CPUs do not sleep."""
+    """Let servers and learner share the same GPUs. If both fit, they stay there. Otherwise they take turns, and each
+    moves its memory to the host meanwhile, which takes a few seconds. `gvm plan` says which. In a cluster, the servers
+    run in the learner's pod, which gets the CPU and memory of both."""
 
     max_response_tokens: Learning[Positive] = 3072
     """Longest response, in tokens. Longer ones are cut off there and judged as they are. The default is that of the
@@ -53,10 +53,10 @@ class RolloutSpec(PodSpec):
     stop_token_ids: Learning[Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(max_length=16)]] = ()
     """Tokens that end a response as the model's EOS does: they are trained on, but the reward does not see them."""
 
-    concurrency: Pods[Positive] = 256
-    """Most responses that one server generates at the same time (vLLM's max-num-seqs), for each copy of the model if
-    engineArgs sets data-parallel-size. The learner sends fewer if no more of the usual length fit the server's KV
-    cache. Raise it for small models on large GPUs, and lower it if a server runs out of GPU memory."""
+    concurrency: Pods[Positive | None] = UNSET
+    """Most responses that one server generates at the same time, for each copy of the model if engineArgs sets
+    data-parallel-size. The learner sends fewer if no more of the usual length fit the server's KV cache. Lower it if a
+    server runs out of GPU memory. Unset: 256, and up to 1024 on GPUs of 80 GB or more, as the cache allows."""
 
     request_timeout_seconds: Pods[Annotated[float, Field(gt=0)]] = 600.0
     """Seconds in which a server generates nothing, after which its unfinished samples are requested from another
@@ -96,9 +96,15 @@ class RolloutSpec(PodSpec):
             )
 
     @property
-    def sleeps(self) -> bool:
-        """Whether the servers free their GPUs while the learner trains."""
+    def shares_gpus(self) -> bool:
+        """Whether the servers use the learner's GPUs."""
         return self.colocate and self.resources.num_gpus > 0
+
+    @property
+    def fixed_concurrency(self) -> int | None:
+        """`concurrency` or its default. None if each server chooses it for its GPU and its cache."""
+        may_choose = self.resources.num_gpus and "max-num-seqs" not in self.engine_args
+        return self.concurrency or (None if may_choose else USUAL_CONCURRENCY)
 
     @property
     def tensor_parallel_size(self) -> int:

@@ -139,8 +139,8 @@ class AlgorithmSpec(SpecPart):
     training take turns. 1: the servers draw the next iteration's samples while the learner trains, and importance
     weights correct for the older policy. With a larger value k, they draw up to k iterations ahead and load new weights
     in mid-response, so that none waits for the longest response. Timing then affects the results, and it needs
-    weightSync.backend http or filesystem. Policy gvm_paper needs 0. Unset: 1 if servers and learner have separate GPUs,
-    else 0."""
+    weightSync.backend http or filesystem. Policy gvm_paper needs 0, and so do servers and a learner that take turns on
+    shared GPUs. Unset: 1 if they have separate GPUs, else 0."""
 
     seed: Learning[Annotated[int, Field(ge=0, le=2**32 - 1)]] = 0
     """Seed for prompt order, sampling and initialisation."""

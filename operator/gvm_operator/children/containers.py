@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api import env, names, resolved
+from gvm_api.gpu_time.server_memory import SHARE, SHARE_TAKEN, SLEEP_MODE, num_places
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, PodSpec
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_host import gpus
@@ -31,7 +32,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     """A vLLM server with the policy, and with weight transfer enabled."""
     spec = job.spec
     on_gpu = spec.rollout.resources.num_gpus > 0
-    longest = spec.longest_sequence
+    longest, concurrency = spec.longest_sequence, spec.rollout.fixed_concurrency
+    places = concurrency and num_places(concurrency, spec.num_probes, spec.rollout.engine_args)
     args = {
         "model": spec.model.path,
         "served-model-name": "policy",
@@ -39,7 +41,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "port": f"$({env.PORT})",
         "dtype": resolved.dtype(spec.model, on_gpu=on_gpu),
         "max-model-len": longest,
-        "max-num-seqs": spec.rollout.concurrency,
+        "max-num-seqs": places,  # without it, `gvm_vllm.sizing` chooses
         "seed": spec.algorithm.seed,
         "weight-transfer-config": json.dumps({"backend": _transfer_backend(spec.weight_sync.backend)}),
         "tensor-parallel-size": spec.rollout.tensor_parallel_size,
@@ -48,12 +50,13 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "uvicorn-log-level": "warning",
         "enforce-eager": True if not on_gpu else None,
         "block-size": None if on_gpu else resolved.CPU_BLOCK_SIZE,
-        "enable-sleep-mode": spec.rollout.sleeps or None,
+        SHARE: SHARE_TAKEN if on_gpu else None,
+        SLEEP_MODE: spec.rollout.shares_gpus or None,  # `gvm_vllm.sizing` changes both if the learner fits too
         "distributed-executor-backend": None if on_gpu or _is_split(spec.rollout.engine_args) else _IN_ENGINE,
         # On CPUs, vLLM's engine crashes on a seeded request if it splits the prefill, because generators have no offset
         # there.
         "no-enable-chunked-prefill": True if not on_gpu else None,
-        "max-num-batched-tokens": None if on_gpu else max(8192, longest),
+        "max-num-batched-tokens": _tokens_per_step(longest, places or 0, on_gpu=on_gpu),
         # By default the log-probabilities of samples are those at temperature 1.
         "logprobs-mode": None if spec.rollout.temperature == 1 else "processed_logprobs",
         "trust-remote-code": spec.model.trust_remote_code or None,
@@ -65,6 +68,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     variables |= env.on_loopback(nccl=spec.weight_sync.backend != "nccl")  # its workers share its pod
     variables[env.ALLOCATOR_URL] = site.allocator_url
     variables |= _GPU_SERVER if on_gpu else _CPU_SERVER
+    if spec.rollout.shares_gpus:
+        variables[env.JOB_FILE] = site.job_file
     if spec.code is not None:  # also if they do not mount it, because an adapter may name a model there
         variables[env.CODE_PATH] = spec.code.path
     command = ["python", "-m", "gvm_vllm.serve", *_flags(args)]
@@ -129,6 +134,13 @@ _CPU_SERVER = {
 # engine's process, a step of a small model takes half of the processor time, and the server starts faster. vLLM accepts
 # this name, but would ignore "uni".
 _IN_ENGINE = "vllm.v1.executor.uniproc_executor.UniProcExecutor"
+
+
+def _tokens_per_step(longest: int, places: int, *, on_gpu: bool) -> int | None:
+    """A token for each place at least, and on CPUs a whole prompt. None for vLLM's default, which is 2048 or more."""
+    if on_gpu:
+        return max(8192, places) if places > 2048 else None
+    return max(8192, longest, places)
 
 
 def _image_args(spec: JobSpec, *, on_gpu: bool) -> dict[str, Any]:

@@ -69,8 +69,8 @@ def test_pipeline_stages_make_a_batch_faster_but_not_one_response():
     def speed_up(num_prompts):
         job = {"algorithm": {"name": "raftpp", "promptsPerIteration": num_prompts, "updatesPerIteration": 1}}
         job["allocation"] = {"policy": "uniform", "samplesPerPrompt": 1}
-        layouts = gpus(1), gpus(4) | {"engineArgs": {"pipeline-parallel-size": 4}}
-        alone, staged = (sampling_seconds(CONFIGS["Qwen2.5-14B"], **job, rollout=layout) for layout in layouts)
+        layouts, batch = (gpus(1), gpus(4) | {"engineArgs": {"pipeline-parallel-size": 4}}), {"concurrency": 256}
+        alone, staged = (sampling_seconds(CONFIGS["Qwen2.5-14B"], **job, rollout=layout | batch) for layout in layouts)
         return alone / staged
 
     assert speed_up(1) == pytest.approx(1)

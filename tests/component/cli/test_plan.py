@@ -291,7 +291,7 @@ def test_each_server_gets_the_whole_model_once(tmp_path: Path, changes: dict[str
 
 def test_gpus_that_servers_and_learner_share_count_once(tmp_path: Path) -> None:
     done = planned(str(write_job(tmp_path, rollout={"colocate": True})))
-    assert "4 GPUs: learner and servers take turns" in done.output
+    assert "4 GPUs: learner and servers both stay in memory" in done.output
     assert "sleeping server" in done.output
 
 

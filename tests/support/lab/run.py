@@ -153,7 +153,7 @@ async def _in_this_process(
             max_tokens=spec.rollout.max_response_tokens,
             temperature=spec.rollout.temperature,
             top_p=spec.rollout.top_p,
-            concurrency=100_000 if is_here else spec.rollout.concurrency,  # waiting samples are drawn together
+            concurrency=100_000 if is_here else spec.rollout.fixed_concurrency,  # waiting samples are drawn together
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=0 if is_here else spec.rollout.request_retries,
             stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),

@@ -74,7 +74,8 @@ def test_a_hand_over_costs_what_gvm_plan_charges_for_it() -> None:
     ],
 )
 def test_the_plan_counts_a_hand_over_for_each_turn_of_a_colocated_learner(allocation, expected) -> None:
-    job = example(PAPER, rollout={"colocate": True}).model_dump(mode="json", by_alias=True, exclude_unset=True)
+    in_turns = {"colocate": True, "engineArgs": {"enable-sleep-mode": True}}
+    job = example(PAPER, rollout=in_turns).model_dump(mode="json", by_alias=True, exclude_unset=True)
     job = validate_job(job | {"spec": job["spec"] | {"allocation": allocation}})
     plan = estimate(job, model_shape(QWEN_1_5B), "H100", default_assumptions(job.spec))
     moving = plan.stages[2].seconds - plan.server.weights / 2e9
@@ -83,7 +84,7 @@ def test_the_plan_counts_a_hand_over_for_each_turn_of_a_colocated_learner(alloca
 
 def test_layers_without_a_cache_make_generation_cheaper() -> None:
     hybrid = QWEN_1_5B | {"layer_types": ["linear_attention"] * 21 + ["full_attention"] * 7}
-    spec = example(PAPER).spec
+    spec = example(PAPER, rollout={"concurrency": 256}).spec
     assert prices_of(spec, hybrid).trained > 1.25 * prices_of(spec, QWEN_1_5B).trained
 
 

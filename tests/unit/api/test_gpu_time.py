@@ -43,7 +43,7 @@ def test_decoding_takes_as_long_as_on_a_simulated_server(num_samples, scale, lim
     speed, server = Speed.of(gpu, spec.model), server_memory(spec, size, value_bytes=2, gpu_memory=gpu.memory)
     batches, seconds = drawn(scale, limit, (8, num_samples)), 0.0
     for tokens in batches:
-        ends = np.zeros(spec.rollout.concurrency)
+        ends = np.zeros(server.concurrency)
         for length in tokens:
             ends[ends.argmin()] += length
         cached = server.cache_per_key * size.num_layers * (tokens * (prompt + tokens / 2)).sum()

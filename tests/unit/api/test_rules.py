@@ -54,7 +54,7 @@ def test_only_these_pairs_of_features_are_refused():
         "images": ["tools"],
         "advantage": ["baseline", "raftpp"],
         "baseline": ["token_mean", "raftpp"],
-        "colocate": ["overlap", "zero3", "nccl"],
+        "colocate": ["zero3", "nccl"],
     }
 
 

@@ -48,7 +48,7 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
 def _workers(spec: JobSpec) -> Forks:
     environment, rollout = spec.environment, spec.rollout
     assert environment is not None
-    places = rollout.concurrency * rollout.data_parallel_size * rollout.replicas
+    places = (rollout.fixed_concurrency or MOST_EPISODES) * rollout.data_parallel_size * rollout.replicas
     return Forks(
         hosted.prepare,
         hosted.load,

@@ -39,6 +39,7 @@ from gvm_trainer.method.selection.uniform_estimates import LEAST_EXPLORATION
 from gvm_trainer.method.tuning.tuner import Tuner
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.weight_sync.colocation import takes_turns
 
 
 def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:
@@ -102,7 +103,7 @@ def _prediction(spec: JobSpec, tuner: Tuner, collective: Collective, reporter: R
         return None
     sources = [source.name for source in spec.dataset.sources]
     predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec))
-    return BudgetedPrediction(predictor, tuner, collective, reporter, is_colocated=spec.rollout.sleeps)
+    return BudgetedPrediction(predictor, tuner, collective, reporter, takes_turns=takes_turns(collective))
 
 
 async def open_extensions(

@@ -21,7 +21,7 @@ class CacheRoom:
     """
 
     def __init__(self, *, most: int) -> None:
-        self._most = most
+        self.most = most
         self._steps = self._token_steps = 0.0
         self.cache_tokens: int | None = None
         """Size of a server's cache. None if it is unknown."""
@@ -35,6 +35,6 @@ class CacheRoom:
     def num_samples(self) -> int:
         """Samples to request from one server at the same time."""
         if not (self.cache_tokens and self._token_steps):
-            return self._most
+            return self.most
         fitting = math.ceil(_MARGIN * self.cache_tokens * self._steps / self._token_steps)
-        return min(self._most, max(fitting, 2 * FEWEST_ROWS))
+        return min(self.most, max(fitting, 2 * FEWEST_ROWS))

@@ -5,7 +5,7 @@ A request goes one way: `stream` combines samples into calls, `call` makes one, 
 
 import itertools
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Self
@@ -14,6 +14,8 @@ import httpx
 
 from gvm_api import env
 from gvm_api.progress import Waiting
+from gvm_api.spec.roles import USUAL_CONCURRENCY
+from gvm_host.concurrency import gather_or_cancel
 from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import samples_api
@@ -46,6 +48,8 @@ class RolloutClient:
         temperature: temperature of training samples.
         top_p: nucleus sampling of training samples.
         concurrency: most samples that one server draws at the same time. It gets fewer if its cache is too small.
+            None: as many as the servers have places for, which `wait_until_ready` asks them.
+        num_probes: how many of those places are left to probes.
         timeout_seconds: time limit for one call, and for waiting until any server is available.
         retries: how often a request is repeated after a server accepted it and then failed.
         stop_token_ids: tokens that end a response, besides the model's own EOS.
@@ -53,7 +57,8 @@ class RolloutClient:
         cool_down_seconds: how long a server is avoided after a failure. It doubles with each further failure.
         on_stale: called with the URL of a server that does not have `expected_version`, e.g. because it was restarted,
             to update it. Without this function such a server counts as failing.
-        before_use: awaited before the servers are used, in case they have to be woken up.
+        before_use: awaited before the servers are used, in case they have to be woken up. Returns whether that has
+            left them without weights. Unless a sync follows, `on_stale` then brings those back.
         lookup_seconds: time between two lookups of the servers' addresses.
         transport: how to reach the servers, if not over the network.
     """
@@ -65,14 +70,15 @@ class RolloutClient:
         max_tokens: int,
         temperature: float = 1.0,
         top_p: float = 1.0,
-        concurrency: int,
+        concurrency: int | None,
+        num_probes: int = 0,
         timeout_seconds: float,
         retries: int,
         stop_token_ids: Sequence[int] = (),
         stop_strings: Sequence[str] = (),
         cool_down_seconds: float = 1.0,
-        on_stale: Callable[[str], Awaitable[None]] | None = None,
-        before_use: Callable[[], Awaitable[None]] | None = None,
+        on_stale: Callable[[str], Coroutine[None, None, None]] | None = None,
+        before_use: Callable[[], Awaitable[bool]] | None = None,
         lookup_seconds: float = LOOKUP_SECONDS,
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
@@ -82,12 +88,15 @@ class RolloutClient:
         self._timeout_seconds = timeout_seconds
         self._retries = retries
         self._stop = Stop(token_ids=tuple(stop_token_ids), strings=tuple(stop_strings))
-        self._before_use = before_use
+        self._before_use, self._on_stale = before_use, on_stale
+        self._lack_weights = False
+        most = concurrency or USUAL_CONCURRENCY
         self._dispatcher = Dispatcher(
             Names(urls, lookup_seconds=lookup_seconds),
-            Fleet(concurrency=concurrency, cool_down_seconds=cool_down_seconds, outage_seconds=timeout_seconds),
+            Fleet(concurrency=most, cool_down_seconds=cool_down_seconds, outage_seconds=timeout_seconds),
             timeout_seconds=timeout_seconds,
             on_stale=on_stale,
+            spare_places=None if concurrency else num_probes,
         )
         self.usage = self._dispatcher.usage
         self.http = httpx.AsyncClient(
@@ -112,6 +121,7 @@ class RolloutClient:
     @expected_version.setter
     def expected_version(self, version: int | None) -> None:
         self._dispatcher.expected_version, self._dispatcher.skipped_versions = version, 0
+        self._lack_weights = False
 
     def syncing(self, version: int) -> AbstractAsyncContextManager[None]:
         """See `Dispatcher.syncing`."""
@@ -158,8 +168,8 @@ class RolloutClient:
 
     async def prepare(self) -> None:
         """Wait until the servers can be used."""
-        if self._before_use is not None:
-            await self._before_use()
+        if self._before_use is not None and await self._before_use():
+            self._lack_weights = True
 
     async def wait_until_ready(self, timeout_seconds: float) -> None:
         """Wait until every server answers its health check.
@@ -192,6 +202,9 @@ class RolloutClient:
         endpoint = partial(samples_api.stream, self.http, params=params, stop=self._stop, silence_seconds=silence)
         await self.prepare()
         await self._dispatcher.look_up()
+        if self._lack_weights and self._on_stale is not None:
+            await gather_or_cancel(self._on_stale(server) for server in self._dispatcher.urls)
+            self._lack_weights = False
         route = Route(self._dispatcher, endpoint, url, has_turn)
         async with SampleStream(route.reserve, retries=self._retries) as stream:
             self._streams[stream] = rank if url is None else math.inf  # nobody waits for a probe of a failing server

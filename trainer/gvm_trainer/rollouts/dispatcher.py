@@ -27,12 +27,21 @@ logger = logging.getLogger(__name__)
 
 
 class Dispatcher:
-    """The state of the servers that all streams of a client share. See `RolloutClient` for the arguments."""
+    """The state of the servers that all streams of a client share. See `RolloutClient` for the arguments.
+
+    With `spare_places`, each server gets as many samples as it has places, less these.
+    """
 
     def __init__(
-        self, names: Names, fleet: Fleet, *, timeout_seconds: float, on_stale: Callable[[str], Awaitable[None]] | None
+        self,
+        names: Names,
+        fleet: Fleet,
+        *,
+        timeout_seconds: float,
+        on_stale: Callable[[str], Awaitable[None]] | None,
+        spare_places: int | None = None,
     ) -> None:
-        self._names, self._fleet = names, fleet
+        self._names, self._fleet, self._spare_places = names, fleet, spare_places
         self._timeout_seconds, self._on_stale = timeout_seconds, on_stale
         self._cache_room = CacheRoom(most=fleet.concurrency)
         self.usage = Usage(concurrency=fleet.concurrency)
@@ -71,8 +80,11 @@ class Dispatcher:
         try:
             for url in self._fleet.urls:
                 (await http.get(f"{url}/health", timeout=5.0)).raise_for_status()
-                info = (await http.get(url + samples_api.INFO_PATH, timeout=5.0)).raise_for_status()
-                self._cache_room.cache_tokens = self.usage.cache_tokens = info.json()["cache_tokens"]
+                info = (await http.get(url + samples_api.INFO_PATH, timeout=5.0)).raise_for_status().json()
+                self._cache_room.cache_tokens = self.usage.cache_tokens = info["cache_tokens"]
+                if self._spare_places is not None and "places" in info:  # rollout.image may be older
+                    most = max(1, info["places"] - self._spare_places)
+                    self._fleet.concurrency = self._cache_room.most = self.usage.concurrency = most
         except httpx.HTTPError as error:
             return f"rollout server {url}: {error!r}"
         return ""

@@ -38,7 +38,7 @@ class Usage:
     """Follows the servers' steps from the times and lengths of their samples. Times are seconds of any clock."""
 
     def __init__(self, *, concurrency: int) -> None:
-        self._concurrency = concurrency
+        self.concurrency = concurrency
         self._loads: defaultdict[str, _Load] = defaultdict(_Load)
         self.cache_tokens: int | None = None
         """Size of a server's cache. None if it is unknown."""
@@ -64,7 +64,7 @@ class Usage:
         load = sent.load
         steps = max(0.0, sent.step + num_response - load.step)
         held = load.held_at_zero + load.num_samples * (load.step + steps / 2)
-        free = max(0.0, 1 - max(load.num_samples / self._concurrency, held / (self.cache_tokens or np.inf)))
+        free = max(0.0, 1 - max(load.num_samples / self.concurrency, held / (self.cache_tokens or np.inf)))
         weights = (free + _WEIGHT_IF_FULL) * np.array((1.0, held, held**2))
         self._free_steps += free * steps
         self._busy_seconds += now - load.time

@@ -63,12 +63,14 @@ class ServerControl:
         """Continue generating. Repeated if it fails, because a server that stays paused would hold all requests."""
         await self._call("resume")
 
-    async def sleep(self) -> None:
-        """Abort all requests, and move the weights from the GPU to the host's memory."""
-        await self._call("sleep", params={"level": "1"})
+    async def sleep(self, *, drops_weights: bool = False) -> None:
+        """Abort all requests and free the GPU. The weights move to the host's memory, unless they are dropped."""
+        if drops_weights:
+            await self.set_undefined()
+        await self._call("sleep", params={"level": "2" if drops_weights else "1"})
 
     async def wake(self) -> None:
-        """Move the weights back to the GPU, and continue generating."""
+        """Take the GPU again, with any weights that were kept, and continue generating."""
         await self._call("wake_up")
 
     async def is_up(self) -> bool:
@@ -135,6 +137,11 @@ class ServerControl:
     async def nccl_version(self) -> int:
         """The version of the server's NCCL, such as 22907."""
         return int((await self._call("gvm/v1/info", method="GET")).json()["nccl_version"])
+
+    async def lasting_share(self) -> float | None:
+        """The share of its GPUs' memory that the server always holds. None if it frees them when it sleeps."""
+        info = (await self._call("gvm/v1/info", method="GET")).json()
+        return None if info["can_sleep"] else float(info["memory_share"])
 
     async def fingerprints(self) -> list[list[Worker]]:
         """The workers of each copy of the model."""

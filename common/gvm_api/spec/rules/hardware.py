@@ -179,11 +179,10 @@ ACROSS_SECTIONS = (
         "set zeroStage: 2, or colocate: false",
     ),
     Rule(
-        value("rollout.colocate") & (_NCCL | (number("algorithm.maxStaleness") > 0)),
+        value("rollout.colocate") & _NCCL,
         "rollout.colocate",
-        "lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and algorithm.maxStaleness "
-        "need both",
-        "set backend: http and maxStaleness: 0, or colocate: false",
+        "puts servers and learner on the same GPUs, but weightSync.backend nccl only connects different ones",
+        "set backend: http, or colocate: false",
     ),
     Rule(
         _SERVES_ADAPTER & _NCCL,

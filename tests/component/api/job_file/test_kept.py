@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from cluster_in_memory import FakeCluster, FakeOperator
 from earlier_releases import KINDS, release_of, unpack
-from job_cases import COLOCATED, ON_GPUS, job_with
+from job_cases import ON_GPUS, job_with
 from job_lives import fail_gang, told
 from typer.testing import CliRunner
 
@@ -205,8 +205,10 @@ def test_the_same_batch_may_be_written_in_samples():
 
 
 def test_a_recorded_value_that_no_longer_fits_the_job_is_named():
-    with pytest.raises(SpecError, match=r"spec\.rollout\.colocate: .*maxStaleness .*that the run recorded"):
-        check_fits(continued(COLOCATED, ON_GPUS), validate_job(job_with(ON_GPUS)).spec)
+    before = ON_GPUS | {"spec/algorithm/name": "raftpp", "spec/allocation/samplesPerPrompt": 8}
+    paper = before | {"spec/allocation/policy": "gvm_paper"}
+    with pytest.raises(SpecError, match=r"spec\.algorithm\.maxStaleness: .*gvm_paper .*that the run recorded"):
+        check_fits(continued(paper, before), validate_job(job_with(before)).spec)
 
 
 def test_a_run_that_has_not_trained_keeps_nothing(tmp_path):

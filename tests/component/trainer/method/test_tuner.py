@@ -8,6 +8,7 @@ import asyncio
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -76,16 +77,17 @@ class Run:
             self.allocator.observe(request)
 
         engine = SimpleNamespace(prompt_features=None)
-        self.schedule, self.parts = build_schedule(
-            self.spec,
-            build_estimator(self.spec),
-            self.prices,
-            client=None,
-            environment=None,
-            allocator=SimpleNamespace(rules=rules, observe=observe),
-            collective=SimpleNamespace(engine=engine, call=lambda _, token_ids: self.read(token_ids)),
-            reporter=SimpleNamespace(timed=lambda *_, **__: nullcontext(), record_plan=lambda *_: asyncio.sleep(0)),
-        )
+        with patch("gvm_trainer.factory.training.takes_turns", return_value=self.spec.rollout.colocate):
+            self.schedule, self.parts = build_schedule(
+                self.spec,
+                build_estimator(self.spec),
+                self.prices,
+                client=None,
+                environment=None,
+                allocator=SimpleNamespace(rules=rules, observe=observe),
+                collective=SimpleNamespace(engine=engine, call=lambda _, token_ids: self.read(token_ids)),
+                reporter=SimpleNamespace(timed=lambda *_, **__: nullcontext(), record_plan=lambda *_: asyncio.sleep(0)),
+            )
 
     def resume(self, directory):
         for part in (self.schedule, *self.parts):

@@ -7,6 +7,7 @@
 | the learner, after the servers | they sleep, then it takes the GPUs |
 | the same again | nothing |
 | a weight sync | the weights are read on the GPU, the learner leaves, servers wake, and then they get them |
+| an update | the servers drop the weights that its sync replaces; without a sync they get the last ones back |
 | a server that is gone | the others take their turn |
 """
 
@@ -18,14 +19,19 @@ from typing import Any, cast
 
 import pytest
 import torch
+from job_cases import COLOCATED, job_with
 from torch import Tensor, nn
 from weight_server import FakeServer
 
+from gvm_api.errors import InvalidInputError
+from gvm_api.load import validate_job
+from gvm_api.spec import JobSpec
+from gvm_checks.plan.fields import with_fields
 from gvm_trainer.engine.collective import Collective, open_collective
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.weight_sync import FilesystemWeightSync
-from gvm_trainer.weight_sync.colocation import Turns, put_to_sleep, with_gpu_turns
+from gvm_trainer.weight_sync.colocation import Room, Turns, for_updates, make_room, with_gpu_turns
 from gvm_trainer.weight_sync.live_weights import LiveWeights
 
 
@@ -71,12 +77,12 @@ def server() -> Iterator[FakeServer]:
 
 
 @asynccontextmanager
-async def colocated(*urls: str, calls: list[str]) -> AsyncIterator[tuple[Collective, RolloutClient]]:
+async def colocated(*urls: str, calls: list[str], **settings: Any) -> AsyncIterator[tuple[Collective, RolloutClient]]:
     """The learner's hold on its engines, and the client of the servers, as the loop has them."""
     with open_collective(cast(Any, Gang()), cast(Any, Engine(calls))) as collective:
         turns = Turns(collective, urls, timeout_seconds=5)
         client = RolloutClient(
-            urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0, before_use=turns.servers
+            urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0, before_use=turns.servers, **settings
         )
         async with client:
             yield with_gpu_turns(collective, turns), client
@@ -94,6 +100,7 @@ def calls_of(
     return calls
 
 
+SHORT_START = {"runPolicy.startupDeadlineSeconds": 0.1}
 TO_SERVERS = ["learner leaves GPUs", "wake_up"]
 TO_LEARNER = ["sleep?level=1", "learner takes GPUs"]
 
@@ -153,8 +160,64 @@ def test_a_server_that_does_not_fall_asleep_is_an_error_and_the_learner_stays_of
     assert "learner takes GPUs" not in calls_of(server, work)
 
 
+def colocated_job(**changes: Any) -> JobSpec:
+    return validate_job(job_with(COLOCATED | {f"spec/{path}": value for path, value in changes.items()})).spec
+
+
 def test_a_learner_waits_for_the_servers_and_puts_them_to_sleep_before_it_loads(server: FakeServer) -> None:
-    asyncio.run(put_to_sleep([server.url], startup_seconds=5, timeout_seconds=5))
+    assert asyncio.run(make_room([server.url], colocated_job())) == Room(sleeping=(server.url,))
     assert server.calls == ["sleep?level=1"]
     with pytest.raises(RolloutError, match=r"http://127\.0\.0\.1:9: not up after 0\.1 s"):
-        asyncio.run(put_to_sleep(["http://127.0.0.1:9"], startup_seconds=0.1, timeout_seconds=5))
+        asyncio.run(make_room(["http://127.0.0.1:9"], with_fields(colocated_job(), SHORT_START)))
+
+
+@pytest.mark.parametrize("staleness", [0, 1, 2])
+def test_a_server_that_stays_is_left_alone_and_keeps_its_share(server: FakeServer, staleness: int) -> None:
+    server.info = {"can_sleep": False, "memory_share": 0.3}
+    room = asyncio.run(make_room([server.url], colocated_job(**{"algorithm/maxStaleness": staleness})))
+    assert (room, server.calls) == (Room(taken=0.3), [])
+
+
+def test_roles_that_take_turns_cannot_overlap(server: FakeServer) -> None:
+    with pytest.raises(InvalidInputError, match=r"spec\.algorithm\.maxStaleness: 1 .* take turns .*; set it to 0"):
+        asyncio.run(make_room([server.url], colocated_job(**{"algorithm/maxStaleness": 1})))
+
+
+def after_an_update(server: FakeServer, folder: Path, spec: JobSpec, *, syncs: bool) -> list[str]:
+    """The calls from an update on, until the servers have sampled again."""
+    sync = FilesystemWeightSync([server.url], directory=folder, timeout_seconds=5)
+
+    async def run() -> None:
+        async with colocated(server.url, calls=server.calls, on_stale=sync.restore) as (collective, client):
+            await sync.push(LiveWeights(collective, client.prepare), 1)
+            server.calls.clear()
+            await for_updates(collective, spec).call(collective.engine.score)
+            if syncs:
+                await sync.push(LiveWeights(collective, client.prepare), 2)
+                client.expected_version = 2
+            await sample(client)
+
+    asyncio.run(run())
+    calls: list[str] = server.calls
+    return calls
+
+
+@pytest.mark.parametrize(("syncs", "version"), [(True, "2"), (False, "1")])
+def test_servers_drop_their_weights_for_an_update_and_load_once_before_they_sample(
+    server: FakeServer, tmp_path: Path, syncs: bool, version: str
+) -> None:
+    calls = after_an_update(server, tmp_path, colocated_job(), syncs=syncs)
+    assert calls[:3] == ["update_weight_version", "sleep?level=2", "learner takes GPUs"]
+    assert (calls.count("load"), server.version) == (1, version)
+    assert calls.index("wake_up") < calls.index("load")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"model/lora": {}}, *({"rollout/engineArgs": {name: "a"}} for name in ("quantization", "speculative-config"))],
+)
+def test_servers_keep_weights_that_a_sync_does_not_replace(
+    server: FakeServer, tmp_path: Path, changes: dict[str, Any]
+) -> None:
+    calls = after_an_update(server, tmp_path, colocated_job(**changes), syncs=False)
+    assert calls == [*TO_LEARNER, "learner scores", *TO_SERVERS]

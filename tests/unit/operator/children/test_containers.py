@@ -80,6 +80,26 @@ def test_on_gpus_the_server_is_sharded_and_computes_in_bfloat16() -> None:
     assert "--enforce-eager" not in given
 
 
+def test_a_server_on_gpus_always_gets_its_share_of_memory() -> None:
+    gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+    assert flags(job_with(rollout=gpu))["--gpu-memory-utilization"] == "0.92"
+    assert flags(job_with(rollout=gpu | {"colocate": True}, learner=gpu))["--gpu-memory-utilization"] == "0.92"
+    assert "--gpu-memory-utilization" not in flags(job_with())
+
+
+@pytest.mark.parametrize(
+    ("rollout", "places"),
+    [
+        ({}, "260"),
+        ({"concurrency": 64, "resources": {"limits": {"nvidia.com/gpu": 1}}}, "68"),
+        ({"resources": {"limits": {"nvidia.com/gpu": 1}}}, None),
+        ({"engineArgs": {"max-num-batched-tokens": 256}}, "256"),
+    ],
+)
+def test_probes_have_places_beside_the_responses(rollout: dict[str, Any], places: str | None) -> None:
+    assert flags(job_with(rollout=rollout)).get("--max-num-seqs") == places
+
+
 @pytest.mark.parametrize(("backend", "expected"), [("http", "gvm_http"), ("filesystem", "gvm_filesystem")])
 def test_the_server_loads_our_weight_transfer(backend: str, expected: str) -> None:
     assert (

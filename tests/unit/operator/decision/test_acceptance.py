@@ -120,7 +120,7 @@ def test_only_the_mutable_part_of_a_mixed_change_is_applied(make_job) -> None:
     acceptance = judged(make_job(rollout={"replicas": 5, "concurrency": 1}), started=make_job())
     assert acceptance.message.startswith("spec.rollout.concurrency:")
     assert acceptance.job is not None
-    assert (acceptance.job.spec.rollout.replicas, acceptance.job.spec.rollout.concurrency) == (5, 256)
+    assert (acceptance.job.spec.rollout.replicas, acceptance.job.spec.rollout.concurrency) == (5, None)
 
 
 def test_defaults_that_are_written_out_are_no_change(make_job) -> None:

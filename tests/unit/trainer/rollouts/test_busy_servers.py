@@ -44,6 +44,21 @@ def test_the_client_learns_the_size_of_the_cache_from_the_server() -> None:
     assert servers.most_in_flight["a"] == 40
 
 
+@pytest.mark.parametrize(("concurrency", "most"), [(None, 512), (32, 32)])
+def test_the_client_fills_the_servers_places_but_those_of_probes_unless_the_job_says_how_many(concurrency, most):
+    servers = Servers()
+    servers.info = {"cache_tokens": None, "places": 528}
+
+    async def main() -> None:
+        async with open_client(servers, [A], concurrency=concurrency, num_probes=16) as client:
+            await client.wait_until_ready(5)
+            await collect(client, requests_for("pp", 1000))
+
+    asyncio.run(main())
+
+    assert servers.most_in_flight["a"] == most
+
+
 def test_later_turns_come_first_in_a_call_and_are_marked_as_urgent() -> None:
     servers = Servers()
 

@@ -23,7 +23,7 @@ _NO_RESULTS = Reading(reason="there are no results to predict from yet")
 
 
 class BudgetedPrediction:
-    """Reads as many prompts as the tuner says. `is_colocated`: the learner has no GPUs while the servers sample.
+    """Reads as many prompts as the tuner says. `takes_turns`: the learner has no GPUs while the servers sample.
 
     Each iteration calls `predict`, `follow` and `learn`, in this order. Several may be open.
     """
@@ -35,10 +35,10 @@ class BudgetedPrediction:
         collective: Collective,
         reporter: Reporter,
         *,
-        is_colocated: bool,
+        takes_turns: bool,
     ) -> None:
         self._predictor, self._tuner, self._collective, self._reporter = predictor, tuner, collective, reporter
-        self._is_colocated = is_colocated
+        self._takes_turns = takes_turns
         self._forecasts: dict[int, Forecast] = {}
         """Those of the open iterations."""
         self._reading = _NO_RESULTS
@@ -73,8 +73,8 @@ class BudgetedPrediction:
         with self._reporter.timed("score"):
             unread = forecast.unread([at for at, size in enumerate(plan.sizes) if size])
             tried = unread[: self._tuner.num_trial_reads(reading, [forecast.prompts[at] for at in unread])]
-            # They choose no prompt, so a colocated learner makes them when it gets the GPUs for its update.
-            if self._is_colocated:
+            # They choose no prompt, so they can wait until the learner gets the GPUs for its update.
+            if self._takes_turns:
                 self._postponed = tried
             else:
                 await self._predictor.read(forecast, tried, self._hidden_states)
