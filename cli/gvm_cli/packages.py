@@ -1,6 +1,7 @@
 """What is installed beside the command: the files in its wheel, and the packages that `gvm setup` adds."""
 
 import os
+import shlex
 from importlib.metadata import PackageNotFoundError, version
 from importlib.util import find_spec
 from pathlib import Path
@@ -68,15 +69,25 @@ def installation_problem(spec: JobSpec, *, has_gpus: bool) -> SpecError | None:
         return None
     if has_gpus and not spec.rollout.resources.num_gpus:
         return SpecError(
-            "",
-            "the installed vLLM only runs on GPUs, and spec.rollout requests none",
-            "set resources: {limits: {nvidia.com/gpu: 1}}, or run gvm setup --device cpu",
+            "spec.rollout.resources",
+            "requests no GPU, but the installed vLLM only runs on GPUs",
+            f"add {shlex.join(part for change in _onto_a_gpu(spec) for part in ('--set', change))}, or run gvm setup "
+            "--device cpu",
         )
     if not has_gpus:
         return SpecError(
             "", "the installed vLLM only runs on GPUs, and this machine has none", "run gvm setup --device cpu"
         )
     return None
+
+
+def _onto_a_gpu(spec: JobSpec) -> list[str]:
+    """The overrides that give the servers a GPU. The learner shares it, if it is one process that can."""
+    limits, learner = "resources.limits={nvidia.com/gpu: 1}", spec.learner
+    is_single = spec.rollout.replicas == learner.replicas == learner.processes_per_node == 1
+    if is_single and learner.zero_stage in (1, 2):
+        return [f"rollout.{limits}", f"learner.{limits}", "rollout.colocate=true"]
+    return [f"rollout.{limits}"]
 
 
 def _cpu_build_problem(spec: JobSpec) -> SpecError | None:

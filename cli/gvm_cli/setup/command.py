@@ -40,6 +40,7 @@ def setup(
         System.here().check()
         gpus = LocalGpus() if device == "cpu" else detect_gpus()
         chosen = _device_for(gpus) if device == "auto" else device
+        System.here().check(chosen)
         problems = _gpu_problems(gpus) if chosen == "cuda" else []
         folder = bundled_folder("requirements")
         wanted, present = pins.read(folder, [chosen]), pip.installed_versions()

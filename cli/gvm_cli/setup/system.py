@@ -10,6 +10,8 @@ PYTHON = "3.14"
 MACHINES = ("x86_64", "aarch64")
 GLIBC = "2.31"
 """The oldest version of the C library for which all pins have wheels."""
+CUDA_GLIBC = "2.34"
+"""The same for the pins for CUDA on aarch64."""
 
 _IMAGE = (
     "Use the container image instead; in a clone of the repository: "
@@ -45,14 +47,15 @@ class System:
             python=python if build == "CPython" else f"{python} ({build})",
         )
 
-    def check(self) -> None:
-        """Raise SetupError unless the pins have files for this system."""
+    def check(self, device: str = "cpu") -> None:
+        """Raise SetupError unless the pins for this device have files for this system."""
+        glibc = CUDA_GLIBC if (device, self.machine) == ("cuda", "aarch64") else GLIBC
         if self.name != "Linux":
             needed, actual = "Linux", "macOS" if self.name == "Darwin" else self.name
         elif self.machine not in MACHINES:
             needed, actual = " or ".join(MACHINES), self.machine
-        elif not self.glibc or _numbers(self.glibc) < _numbers(GLIBC):
-            needed, actual = f"glibc {GLIBC} or newer", f"glibc {self.glibc}" if self.glibc else "another C library"
+        elif not self.glibc or _numbers(self.glibc) < _numbers(glibc):
+            needed, actual = f"glibc {glibc} or newer", f"glibc {self.glibc}" if self.glibc else "another C library"
         elif self.python != PYTHON:
             raise SetupError(
                 f"training needs Python {PYTHON}, the newest that vLLM supports, and this is Python {self.python}; "

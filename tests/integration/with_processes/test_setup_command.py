@@ -42,6 +42,15 @@ def test_unsupported_system_error_gives_the_reason_and_suggests_the_image(
     assert expected in str(raised.value)
 
 
+def test_cuda_needs_a_newer_glibc_on_aarch64_only() -> None:
+    old = replace(SUPPORTED, machine="aarch64", glibc="2.31")
+    with pytest.raises(SetupError, match=r"needs glibc 2\.34 or newer, and this is glibc 2\.31"):
+        old.check("cuda")
+    old.check("cpu")
+    replace(old, machine="x86_64").check("cuda")
+    replace(old, glibc="2.34").check("cuda")
+
+
 @pytest.mark.parametrize("python", ["3.13", "3.15", "3.14 (free-threaded)"])
 def test_another_python_is_refused_with_the_command_for_the_right_one(python: str) -> None:
     with pytest.raises(SetupError) as raised:

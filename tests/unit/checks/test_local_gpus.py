@@ -1,13 +1,15 @@
 """The detection of this machine's GPUs, and what is checked before a job starts on them."""
 
 import re
+import shlex
 import threading
 
 import pynvml
 import pytest
+from job_cases import ROOT
 from nvidia_stand_in import nvidia_driver
 
-from gvm_api.load import validate_job
+from gvm_api.load import load_with_warnings, validate_job
 from gvm_checks.local_gpus import LocalGpus, detect_gpus
 from gvm_cli.packages import exit_unless_installed, installation_problem
 from gvm_cli.run.gpus import visible_gpus
@@ -179,3 +181,12 @@ def test_servers_on_gpus_do_not_compile_flashinfers_sampler():
     job = gpu_job()
     server = containers.rollout(job, cluster_site(job, Images()))
     assert {"name": "VLLM_USE_FLASHINFER_SAMPLER", "value": "0"} in server["env"]
+
+
+@pytest.mark.parametrize("name", ["first", "arithmetic"])
+def test_a_job_without_gpus_is_told_the_options_with_which_it_runs_on_one(problem, name):
+    file = ROOT / f"examples/{name}.yaml"
+    options = problem(L4, job=load_with_warnings(file, [])[0]).partition("; add ")[2].partition(", or run")[0]
+    job, _ = load_with_warnings(file, shlex.split(options)[1::2])
+    assert job.spec.rollout.shares_gpus
+    assert problem(L4, job=job) == ""
