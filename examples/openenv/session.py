@@ -20,6 +20,10 @@ class OpenEnvSession:
         self._session = ExitStack()
         self.reward, self.done = 0.0, False
 
+    def __is_done__(self) -> bool:
+        """The episode ends as soon as the server says so."""
+        return self.done
+
     def get_reward(self) -> float:
         """End the episode, and free its session on the server."""
         self._session.close()
@@ -39,8 +43,6 @@ class OpenEnvSession:
 
     def _step(self, **action: Any) -> dict[str, Any]:
         """Take an action, and return the observation."""
-        if self.done:
-            raise ValueError("The episode is over.")
         result = self._request("step", action)
         self.reward += result.get("reward") or 0.0
         self.done = result["done"]

@@ -2,7 +2,6 @@
 
 import os
 import shlex
-from functools import cache
 
 from k8s_agent_sandbox import SandboxClient
 from k8s_agent_sandbox.models import SandboxInClusterConnectionConfig
@@ -22,8 +21,9 @@ class PodCalculator:
 
     def reset(self, **_row: object) -> None:
         """Begin an episode in a new sandbox."""
+        client = SandboxClient(SandboxInClusterConnectionConfig(server_port=PORT))
         try:
-            self._sandbox = _client().create_sandbox(
+            self._sandbox = client.create_sandbox(
                 POOL, NAMESPACE, sandbox_ready_timeout=READY_SECONDS, shutdown_after_seconds=LIFETIME_SECONDS
             )
         except ApiException as error:
@@ -60,9 +60,3 @@ class PodCalculator:
         assert self._sandbox is not None
         result = self._sandbox.commands.run(shlex.join(["python", "-c", code]), command_timeout=COMMAND_SECONDS)
         return (result.stderr if result.exit_code else result.stdout).strip()
-
-
-@cache
-def _client() -> SandboxClient:
-    """Each worker connects at its first episode, because workers are forked after this module is imported."""
-    return SandboxClient(SandboxInClusterConnectionConfig(server_port=PORT))

@@ -12,11 +12,9 @@ import openai
 class Agent:
     def __init__(self) -> None:
         self.client = openai.AsyncOpenAI(base_url="http://127.0.0.1", api_key="unset", max_retries=0)
-        self.keys: list[str] = []
 
     async def run(self, data: dict[str, Any], **kwargs: Any) -> Any:
         self.api = self.client.with_options(base_url=kwargs["base_url"], api_key=kwargs["api_key"])
-        self.keys.append(kwargs["api_key"])
         self.data = data
         return await getattr(self, data["does"])(data["messages"])
 
@@ -69,7 +67,7 @@ class Agent:
         return eval(self.data["code"], {"reply": reply, "said": reply.choices[0].message, "json": json, "os": os})
 
     async def use_an_old_key(self, messages: list[Any]) -> None:
-        self.api = self.api.with_options(api_key=self.keys[-2])
+        self.api = self.api.with_options(api_key=self.data["key"])
         await self.ask(messages)
 
     async def use_variables(self, messages: list[Any]) -> float:
@@ -82,7 +80,7 @@ class Agent:
 
     async def evaluate(self, messages: list[Any]) -> Any:
         await self.ask(messages)
-        return eval(self.data["code"], {"os": os, "time": time})
+        return eval(self.data["code"], {"os": os, "time": time, "api": self.api})
 
     async def consult(self, messages: list[Any]) -> float:
         """Asks a service of its own between two turns, with the same client library."""

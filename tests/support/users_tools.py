@@ -73,3 +73,34 @@ class Broken:
 
 
 BOTH = {"counter": Counter, "riddle": Riddle}
+
+
+NOTES: list[int] = []
+
+
+class Safe:
+    """Is won by an action. It also keeps each try in its module, in itself and in the environment's variables."""
+
+    def __init__(self) -> None:
+        self.tries: list[int] = []
+
+    def reset(self, secret: int, ends: bool = False, **_: Any) -> None:
+        self.secret, self.ends, self.done = secret, ends, False
+
+    def try_code(self, code: int) -> str:
+        """Try a code.
+
+        Args:
+            code: The code.
+        """
+        self.done |= code == self.secret
+        NOTES.append(code)
+        self.tries.append(code)
+        os.environ["TRIES"] = os.environ.get("TRIES", "") + "+"
+        return f"{len(NOTES)} {len(self.tries)} {len(os.environ['TRIES'])}"
+
+    def __is_done__(self) -> bool:
+        return self.ends and self.done
+
+    def get_reward(self) -> float:
+        return float(self.done)

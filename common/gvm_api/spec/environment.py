@@ -28,15 +28,15 @@ class EnvironmentSpec(SpecPart):
 
     class_: Learning[Annotated[PythonName | None, Field(alias="class")]] = None
     """A class like TRL's `environment_factory`, as `package.module:Class`. Its `reset(**row)` begins an episode, its
-    other public methods are tools, and `get_reward()` is optional."""
+    other public methods are tools, and `get_reward()` and `__is_done__()` are optional."""
 
     agent: Learning[PythonName | None] = None
     """A class with a method `run(data, **kwargs)`, or such a function, as `package.module:name`. It gets the row, and
     `base_url` and `api_key` of an OpenAI-compatible endpoint that serves the policy. It may return the reward."""
 
     max_turns: Learning[Positive] = 16
-    """Largest number of the model's turns in an episode. An episode that reaches it is judged as it is, and counts as
-    cut off."""
+    """Largest number of the model's turns in an episode. The calls of the last one still run. If the model would have
+    gone on, the episode is then judged as it is, and counts as cut off."""
 
     step_timeout_seconds: Limits[Annotated[float, Field(gt=0)]] = 30.0
     """Seconds allowed for one call of a tool, or for an agent between two requests. After that its process is killed,

@@ -1,5 +1,6 @@
 """What episodes with tools and with an agent have in common: a worker of their own, a recorder, and one verdict."""
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -70,8 +71,10 @@ class Episodes:
 
     async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, Ending | None]:
         """See `Attempts.attempt`."""
-        play = partial(self._play, prompt)
-        played = await (play(seed, generate) if self.repeater is None else self.repeater.play(play, seed, generate))
+        play: Callable[[int, Generate], Awaitable[_PlayedEpisode]] = partial(self._play, prompt)
+        if self.repeater is not None:  # the learner waits for an evaluation
+            play = partial(self.repeater.play, play, is_urgent=prompt.is_evaluated)
+        played = await play(seed, generate)
         rollout, result = played.recorder.rollout(self.text), played.result
         if played.is_policy_at_fault:
             for name in (name for name, error in played.calls.items() if error):

@@ -25,6 +25,9 @@ ROUTE_COLUMN = "environment"
 END_METHOD = "__end_episode__"
 """The optional method that tells a class that its episode is over. With a public name, it would be a tool."""
 
+DONE_METHOD = "__is_done__"
+"""The optional method with which a class ends its episode. It is asked after each call of a tool."""
+
 RESPONSE_ID = "chatcmpl-"
 """Begins the ID of each of the endpoint's responses."""
 
@@ -89,21 +92,18 @@ class _UserCode(NamedTuple):
 
 
 class Hosted:
-    """One episode at a time. An object of the user's class is made once, and reset for each episode."""
+    """One episode, or the description of the user's code."""
 
     def __init__(self, spec: EnvironmentSpec) -> None:
         self._spec, self._imported = spec, _UserCode.of(spec)
-        self._objects: dict[Callable[[], Any], Any] = {}
         self._current: Any = None
-        self._playing: Any = None
-        """The object whose episode has begun, and which has not been told of its end."""
         self._tools: dict[str, Callable[..., Any]] = {}
         self._runner = asyncio.Runner()  # one loop, because objects keep connections that belong to it
         self._sets_variables = _sets_variables()
 
     def describe(self) -> Description:
         """Check the user's code. This loads transformers, so the process should not be used afterwards."""
-        spec, tools = self._spec, []
+        spec, tools, has_reward = self._spec, [], False
         checksum = "-".join(imports.checksum(path) for path in (*spec.tools, spec.class_, spec.agent) if path)
         if self._imported.agent is not None:
             self._run_method()
@@ -111,19 +111,19 @@ class Hosted:
         for route in self._imported.factories or [None]:
             self._select(route)
             tools.append((route, [_schema(name, tool) for name, tool in self._tools.items()]))
-        return Description(tools, any(hasattr(instance, "get_reward") for instance in self._objects.values()), checksum)
+            has_reward |= hasattr(self._current, "get_reward")
+        return Description(tools, has_reward, checksum)
 
-    def reset(self, route: str | None, row: dict[str, Any], seed: int) -> str:
-        """Begin an episode. Returns the text to append to the prompt."""
+    def reset(self, route: str | None, row: dict[str, Any], seed: int) -> tuple[str, bool]:
+        """Begin the episode. Returns the text to append to the prompt, and whether `is_done` can be asked."""
         self._select(route)
         _seed_generators(seed)
-        self._playing = self._current
         if self._current is None:
-            return ""
+            return "", False
         observation = self._await_if_needed(self._current.reset(**_accepted_keywords(self._current.reset, row)))
         if observation is not None and (text := _as_text(observation)) is None:
             raise CallError(f"returned {observation!r} ({type(observation).__name__}); return text or None")
-        return "" if observation is None else (text or "")[:_MAX_CHARACTERS]
+        return "" if observation is None else (text or "")[:_MAX_CHARACTERS], hasattr(type(self._current), DONE_METHOD)
 
     def call(self, name: str, arguments: Any) -> tuple[str, str, bool, Transient | None]:
         """A tool's result as TRL writes it, what it raised, whether it ran, and whether its failure may pass.
@@ -143,6 +143,10 @@ class Hosted:
             transient = as_transient(error)
         return text[: max_result_characters(self._spec)], fault, has_begun, transient
 
+    def is_done(self) -> bool:
+        """Whether the object has ended its episode."""
+        return bool(self._await_if_needed(getattr(self._current, DONE_METHOD)()))
+
     def finish(self, wants_reward: bool, wants_state: bool) -> tuple[float | None, ObjectSnapshot | None]:
         """The result of `get_reward` if there is one, and the object."""
         has_reward = wants_reward and hasattr(self._current, "get_reward")
@@ -151,9 +155,8 @@ class Hosted:
 
     def end(self) -> None:
         """Let the object release what its episode has held, also if `reset` has failed halfway."""
-        playing, self._playing = self._playing, None
-        if hasattr(type(playing), END_METHOD):
-            self._await_if_needed(getattr(playing, END_METHOD)())
+        if hasattr(type(self._current), END_METHOD):
+            self._await_if_needed(getattr(self._current, END_METHOD)())
 
     def run(self, data: dict[str, Any], url: str, key: str, seed: int) -> AgentResult:
         """Let the agent play an episode. An exception that does not point to the policy is raised."""
@@ -178,16 +181,14 @@ class Hosted:
     def _run_method(self) -> Callable[..., Any]:
         agent = self._imported.agent
         assert agent is not None
-        run = getattr(self._instance(agent), "run", None) if inspect.isclass(agent) else agent
+        run = getattr(agent(), "run", None) if inspect.isclass(agent) else agent
         if not callable(run):
             raise CallError("has no method run; add async def run(self, data, **kwargs)")
         return run
 
     def _select(self, route: str | None) -> None:
         factory = self._imported.factories.get(route)
-        chosen = None if factory is None else self._instance(factory)
-        if self._tools and chosen is self._current:
-            return
+        chosen = None if factory is None else factory()
         if factory is not None and not callable(getattr(chosen, "reset", None)):
             raise CallError("has no method reset; add def reset(self, **row)")
         # From the class, because looking at the object's members would evaluate its properties.
@@ -197,11 +198,6 @@ class Hosted:
         self._current, self._tools = chosen, dict(tools)
         if twice := [name for name, tool in tools if self._tools[name] is not tool]:
             raise CallError(f"has two tools with the name {twice[0]}; rename one")
-
-    def _instance(self, factory: Callable[[], Any]) -> Any:
-        if factory not in self._objects:
-            self._objects[factory] = factory()
-        return self._objects[factory]
 
     def _await_if_needed(self, result: Any) -> Any:
         async def awaited() -> Any:

@@ -167,6 +167,10 @@ class Recorder:
         self.num_turns += 1
         return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
 
+    def add_unread(self, results: Sequence[Message]) -> None:
+        """Record the results of the last turn's calls. The policy never reads them, so they have no tokens."""
+        self.messages += [self._filter.apply(result, Events()) for result in results]
+
     def rollout(self, text: ResponseText) -> Rollout:
         """The episode so far, not yet judged. Its text is that of the last turn, so no reward reads a tool's result."""
         token_ids = [token_id for part in self._parts for token_id in part.token_ids]

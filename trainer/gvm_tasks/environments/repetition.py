@@ -1,7 +1,8 @@
 """Repeats an episode whose tool or agent met an outage, with the turns that the policy has already taken."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager, nullcontext
 from copy import copy
 from functools import partial
 from typing import Protocol
@@ -28,19 +29,21 @@ class Repeater:
 
     def __init__(self, services: Services, *, concurrency: int) -> None:
         self._services, self._concurrency, self._places = services, concurrency, asyncio.Semaphore(concurrency)
+        self._turnstile = asyncio.Lock()
+        """Lets only one ordinary episode queue for a place, so that urgent ones pass the others."""
         self._by_name: dict[str, Service] = {}
         self._controls: dict[str, tuple[int, _KeptTurns]] = {}
         """By the name of a tool: the seed and the turns of the last episode in which it has worked."""
 
     async def play[E: PlayedEpisode](
-        self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate
+        self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate, *, is_urgent: bool = False
     ) -> E:
         """An episode in which nothing has failed because of an outage. `play` plays one prompt with a seed.
 
         Raises:
             OutageError: an outage has lasted until the deadline.
         """
-        async with self._places:
+        async with self._place(is_urgent=is_urgent):
             for service in list(self._by_name.values()):
                 await service.until_available()
             episode, examined = _Episode(partial(play, seed), generate), set[str]()
@@ -63,6 +66,15 @@ class Repeater:
     async def close(self) -> None:
         """End the probes."""
         await asyncio.gather(*(service.close() for service in self._by_name.values()))
+
+    @asynccontextmanager
+    async def _place(self, *, is_urgent: bool) -> AsyncIterator[None]:
+        async with nullcontext() if is_urgent else self._turnstile:
+            await self._places.acquire()
+        try:
+            yield
+        finally:
+            self._places.release()
 
     async def _repeat[E: PlayedEpisode](self, episode: _Episode[E], name: str, failure: CallError | None) -> E:
         try:

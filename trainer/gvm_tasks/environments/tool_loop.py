@@ -1,15 +1,16 @@
-"""TRL's protocol: the policy calls tools until it takes a turn without a call."""
+"""TRL's protocol: the policy calls tools until it takes a turn without a call, or the class ends the episode."""
 
 import logging
 import time
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from gvm_api.outages import Transient
 from gvm_api.spec import JobSpec
 from gvm_tasks.environments.chat_format import Message, Tools
 from gvm_tasks.environments.episodes import prefix_error
-from gvm_tasks.environments.hosted import END_METHOD, ROUTE_COLUMN
+from gvm_tasks.environments.hosted import DONE_METHOD, END_METHOD, ROUTE_COLUMN
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.prompts.prefill import without_prefill
 from gvm_tasks.rewards.snapshot import ObjectSnapshot
@@ -47,42 +48,51 @@ class ToolLoop:
             self._has_warned = True
 
     async def _play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
-        async def step(name: str, *arguments: Any) -> Any:
-            begun = time.perf_counter()
-            try:
-                result = await worker.call(*arguments, seconds=self._spec.step_timeout_seconds)
-            except CallError as error:
-                recorder.note_last_call(self._full_name(name), error)
-                raise prefix_error(self._full_name(name), error) from error
-            finally:
-                recorder.tool_seconds += time.perf_counter() - begun
-            if arguments[0] != "call" and self._spec.class_:
-                recorder.note_call(self._full_name(name))
-            return result
-
-        row = dict(recorder.prompt.row)
+        step, row = partial(self._step, worker, recorder), dict(recorder.prompt.row)
         route = None if None in self._tools else self._route(row.pop(ROUTE_COLUMN, None))
-        recorder.observation = observation = await step("reset", "reset", route, row, recorder.seed)
+        recorder.observation, can_end = await step("reset", "reset", route, row, recorder.seed)
         (*before, last), prefill = without_prefill(list(recorder.prompt.messages))
-        messages: list[Message] = [*before, last | {"content": last["content"] + observation}, *prefill]
-        while turn := await recorder.turn(messages, self._tools[route]):
-            if not (turn.message.get("tool_calls") and recorder.may_go_on()):
+        messages: list[Message] = [*before, last | {"content": last["content"] + recorder.observation}, *prefill]
+        results, is_done = list[Message](), False
+        while not is_done and (turn := await recorder.turn([*messages, *results], self._tools[route])):
+            # A parsed turn includes its prefill.
+            messages, results = [*without_prefill([*messages, *results])[0], turn.message], []
+            for call in turn.message.get("tool_calls", ()):
+                results.append(await self._result(worker, recorder, call))
+                if is_done := can_end and await step(DONE_METHOD, "is_done"):
+                    break
+            if not results:
                 break
-            messages = [*without_prefill(messages)[0], turn.message]  # a parsed turn includes its prefill
-            for call in turn.message["tool_calls"]:
-                name = call["function"]["name"]
-                result, fault, has_begun, transient = await step(name, "call", name, call["function"]["arguments"])
-                fault = fault and line(fault)  # masks the learner's keys
-                messages.append({"role": "tool", "content": result, "name": name, "tool_call_id": call["id"]})
-                if has_begun:
-                    error = CallError(fault, transient=transient and Transient(*transient)) if fault else None
-                    recorder.note_call(self._full_name(name), error)
-                if fault:
-                    recorder.tool_errors.append(f"{self._full_name(name)} {fault}")
+        recorder.add_unread(results)
         if self._spec.class_ is None or not any(self._wanted):
             return None, None
         reward, state = await step("get_reward", "finish", *self._wanted)
         return reward, state
+
+    async def _result(self, worker: Worker, recorder: Recorder, call: Mapping[str, Any]) -> Message:
+        name, arguments = call["function"]["name"], call["function"]["arguments"]
+        result, fault, has_begun, transient = await self._step(worker, recorder, name, "call", name, arguments)
+        fault = fault and line(fault)  # masks the learner's keys
+        if has_begun:
+            error = CallError(fault, transient=transient and Transient(*transient)) if fault else None
+            recorder.note_call(self._full_name(name), error)
+        if fault:
+            recorder.tool_errors.append(f"{self._full_name(name)} {fault}")
+        return {"role": "tool", "content": result, "name": name, "tool_call_id": call["id"]}
+
+    async def _step(self, worker: Worker, recorder: Recorder, name: str, method: str, *arguments: Any) -> Any:
+        """The result of a `method` of `Hosted`, which calls the user's code of that `name`."""
+        begun = time.perf_counter()
+        try:
+            result = await worker.call(method, *arguments, seconds=self._spec.step_timeout_seconds)
+        except CallError as error:
+            recorder.note_last_call(self._full_name(name), error)
+            raise prefix_error(self._full_name(name), error) from error
+        finally:
+            recorder.tool_seconds += time.perf_counter() - begun
+        if method != "call" and self._spec.class_:
+            recorder.note_call(self._full_name(name))
+        return result
 
     def _route(self, name: object) -> str:
         if str(name) not in self._tools:

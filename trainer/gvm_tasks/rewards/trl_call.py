@@ -55,7 +55,14 @@ def _items(response: Response, *, as_chat: bool) -> dict[str, Any]:
         at = -2 if messages[-1]["role"] == "assistant" else -1
         messages[at] = messages[at] | {"content": messages[at]["content"] + ending.observation}
     reply = context.frame.trl_message or {"role": "assistant", "content": text}
-    return columns | {"prompts": messages, "completions": ending.messages if ending else [reply]}
+    return columns | {"prompts": messages, "completions": _episode(ending.messages) if ending else [reply]}
+
+
+def _episode(messages: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Functions take the last message for the model's answer, so it must not be a tool's result."""
+    return (
+        [*messages, {"role": "assistant", "content": ""}] if messages and messages[-1]["role"] == "tool" else messages
+    )
 
 
 def _unshared(row: dict[str, Any]) -> dict[str, Any]:

@@ -29,7 +29,7 @@ _EXIT_SECONDS = 5.0
 
 
 class Forks:
-    """Provides workers, at most `size` at a time. They are started when needed, and used again unless they failed.
+    """Provides workers, at most `size` at a time. Each is used once, so no state passes from one use to the next.
 
     Args:
         prepare: imports what the workers need, in the process that is forked. Threads that it starts are not forked.
@@ -46,29 +46,22 @@ class Forks:
         self._starting = asyncio.Lock()
         self._server: _ForkServer | None = None
         self._all: set[Worker] = set()
-        self._idle: list[Worker] = []
 
     @asynccontextmanager
-    async def acquire(self, *, once: bool = False) -> AsyncIterator[Worker]:
-        """A worker for this block. It is killed afterwards if the block raised an exception, or with `once`.
+    async def acquire(self, *, once: bool = True) -> AsyncIterator[Worker]:  # noqa: ARG002
+        """A worker for this block. It is killed afterwards.
 
         Raises:
             ValueError: `prepare` or `load` raised it.
             CallError: the worker ended before it was ready.
         """
         async with self._slots:
-            while self._idle and not self._idle[-1].is_usable:
-                await self._close(self._idle.pop())
-            worker = self._idle.pop() if self._idle else await self._new_worker()
+            worker = await self._new_worker()
             try:
                 yield worker
-            except BaseException:
+                await worker.finish()
+            finally:
                 await self._close(worker)
-                raise
-            if once:
-                await self._close(worker)
-            else:
-                self._idle.append(worker)
 
     async def close(self) -> None:
         """End all processes."""
@@ -76,7 +69,7 @@ class Forks:
             await self._server.close()  # with all its descendants
         await asyncio.gather(*map(self._close, list(self._all)))
 
-    async def _new_worker(self) -> Worker:
+    async def _new_worker(self) -> _ForkedWorker:
         async with self._starting:
             if self._server is None or not self._server.is_usable:
                 if self._server is not None:
@@ -159,8 +152,17 @@ class _ForkedWorker(Worker):
             await self.close()
             raise LostError("got no process; lower the concurrency, or give the learner more memory")
 
+    async def finish(self) -> None:
+        """Let it end by itself. Killing it takes a search for its children, which would hold up all other work."""
+        if self._writer is not None and self.is_usable and not self._calls:
+            self._writer.transport.abort()
+            await self._until_ended()
+
     async def close(self) -> None:
         self._terminate("was closed")
+        await self._until_ended()
+
+    async def _until_ended(self) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(_EXIT_SECONDS):
                 while self._forked.poll() is None:  # it is another process's child
@@ -202,10 +204,7 @@ def _serve_forks(control: socket.socket) -> None:
                 if os.fork() == 0:
                     _run_child(control, descriptors[0])
             os.close(descriptors[0])
-    for child in psutil.Process().children(recursive=True):
-        with suppress(psutil.Error):
-            child.kill()
-    os._exit(0)
+    serve.exit_with_children()
 
 
 def _run_child(control: socket.socket, descriptor: int) -> None:

@@ -16,7 +16,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
+
+import psutil
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import as_transient
@@ -98,6 +100,16 @@ def main(descriptor: int) -> None:
         connection.send(reply)
 
 
+def exit_with_children() -> NoReturn:
+    """Kill all descendants of this process, and end it."""
+    with suppress(ChildProcessError):  # there are none, so the search through all processes is spared
+        os.waitpid(-1, os.WNOHANG)
+        for child in psutil.Process().children(recursive=True):
+            with suppress(psutil.Error):
+                child.kill()
+    os._exit(0)
+
+
 class _Connection:
     def __init__(self, descriptor: int) -> None:
         self._socket, self._process = socket.socket(fileno=descriptor), os.getpid()
@@ -108,7 +120,7 @@ class _Connection:
         try:
             return pickle.load(self._reader)
         except EOFError, OSError, pickle.UnpicklingError:
-            os._exit(0)  # the parent has gone, and threads of users' code must not keep this process alive
+            exit_with_children()  # threads of users' code must not keep this process alive
 
     def send(self, reply: Reply) -> None:
         if os.getpid() != self._process:

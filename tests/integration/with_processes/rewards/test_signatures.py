@@ -135,7 +135,8 @@ def test_a_function_for_trl_gets_an_episodes_messages_and_environment():
     ending = Ending(messages=messages, transcript="4", reward=None, state=snapshot_of(SimpleNamespace(calls=1)))
     scored("everything", "", Context(question=CHAT.question, ending=ending))
     (seen,) = sys.modules["brought"].seen
-    assert (seen["prompts"], seen["completions"], seen["environments"][0].calls) == ([CHAT.question], [messages], 1)
+    assert (seen["prompts"], seen["environments"][0].calls) == ([CHAT.question], 1)
+    assert seen["completions"] == [[*messages, {"role": "assistant", "content": ""}]], "no result passes for an answer"
 
 
 @pytest.mark.parametrize("function", ["logs", "decorated"])
