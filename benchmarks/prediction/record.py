@@ -37,7 +37,7 @@ class Sample(BaseModel):
 
     def is_correct(self, problem: Problem) -> bool:
         """Whether its declared answer or its last number is right. The model often declares none."""
-        reward = MathReward().asked(problem.prompt)
+        reward = MathReward(question=problem.prompt)
         readings = [self.text, *(rf"\boxed{{{number}}}" for number in _NUMBER.findall(self.text)[-1:])]
         return any(reward(reading, problem.answer) == 1 for reading in readings)
 

@@ -3,16 +3,18 @@
 import difflib
 import re
 import string
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DatasetSpec
-from gvm_tasks.prompts.cells import Message, as_listed, as_text, folded, is_empty, plain
+from gvm_tasks.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, plain, value_of
 from gvm_tasks.prompts.prefill import without_prefill
-from gvm_tasks.prompts.rows import Rows
+
+if TYPE_CHECKING:  # it loads NumPy, which the workers of rewards do not need
+    from gvm_tasks.prompts.rows import Rows
 
 _FIELD = "spec.dataset.promptTemplate"
 _NAME = re.compile(r"(?<![\w^}]){( *[^\W\d]\w\w+ *)}")
@@ -39,15 +41,11 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
         ValueError: there is no such name, one is misspelt, or one reveals the answer.
     """
     template, placeholders = dataset.prompt_template, {}
-    for name in set(re.findall(r"{([^{}]*)}", template)) - {"prompt", ""}:
-        labelled = None if name in rows.columns else LABELLED.fullmatch(name)
-        column, first_label = labelled.groups() if labelled else (name, None)
-        meaning: Callable[[Any], str] = partial(_format_cell, first_label=first_label)
-        if column not in rows.columns and column.endswith(OPTIONAL):
-            column, meaning = column.removesuffix(OPTIONAL), _format_optional_cell
+    for placeholder in _named_in(template, rows.columns):
+        name, column = placeholder.name, placeholder.column
         is_entry = column.partition(".")[0] in rows.columns and re.search(rf"(?<!\w){{{re.escape(name)}}}", template)
         if column in rows.columns or (is_entry and rows.has(column)):
-            placeholders[name] = Placeholder(name=name, column=column, meaning=meaning)
+            placeholders[name] = placeholder
     if not placeholders and "{prompt}" not in template:
         raise SpecError(
             _FIELD,
@@ -71,6 +69,24 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
         if column in revealing or (column not in rows.columns and column.startswith(f"{answer}.")):
             raise SpecError(_FIELD, f"{template!r} reveals the answer", f"remove {{{placeholder.name}}}")
     return tuple(placeholders[name] for name in sorted(placeholders))
+
+
+def _named_in(template: str, columns: Collection[str]) -> Iterator[Placeholder]:
+    """What each name in braces would stand for, whether or not there is such a column."""
+    for name in set(re.findall(r"{([^{}]*)}", template)) - {"prompt", ""}:
+        labelled = None if name in columns else LABELLED.fullmatch(name)
+        column, first_label = labelled.groups() if labelled else (name, None)
+        meaning: Callable[[Any], str] = partial(_format_cell, first_label=first_label)
+        if column not in columns and column.endswith(OPTIONAL):
+            column, meaning = column.removesuffix(OPTIONAL), _format_optional_cell
+        yield Placeholder(name=name, column=column, meaning=meaning)
+
+
+def filled_in(template: str, question: str, row: Row) -> str:
+    """The template with a question and with the cells that a single row has. Raises ValueError if one is unfit."""
+    cells = ((each, value_of(row, each.column)) for each in _named_in(template, row))
+    values = {each.name: each.meaning(cell) for each, cell in cells if not is_empty(cell)}
+    return substitute(template, values | {"prompt": question})
 
 
 def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder], rows: Rows) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """What the rewards `math`, `exact` and `regex` have in common: which text they see, and what they compare it with."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,6 +13,8 @@ class BuiltInReward(ABC):
     """1.0 if the response gives one of the answer's `references`, otherwise 0.0."""
 
     include_thinking: bool = False
+    offers: Sequence[str] = ()
+    """Texts that may offer choices. The right one then counts by its letter and by its value."""
 
     def __call__(self, completion: str, answer: Any) -> float:
         """Score one completion."""

@@ -29,6 +29,8 @@ class Context:
     """Where a response comes from. The fields before `token_ids` come from its `Prompt`."""
 
     question: str | list[dict[str, Any]] = ""
+    shown: str = ""
+    """The question with what `promptTemplate` adds to it."""
     row: Mapping[str, Any] = field(default_factory=dict)
     answer_column: str = "answer"
     source: str = ""

@@ -8,7 +8,8 @@ from typing import Any
 
 from gvm_api.spec.reward import Difference
 from gvm_tasks.rewards.built_in import BuiltInReward, as_one_list
-from gvm_tasks.rewards.math.answers import after_hashes, inside_tags
+from gvm_tasks.rewards.choices import offered_choices, right_choice, trimmed
+from gvm_tasks.rewards.math.answers import after_hashes, inside_tags, single_letter
 from gvm_tasks.rewards.pattern import AnswerPattern
 
 
@@ -34,7 +35,15 @@ class ExactReward(BuiltInReward):
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
         extracted = text if self.pattern is None else self.pattern.find(text)
-        return extracted is not None and self._items(as_text(extracted)) in map(self._items, expected_texts(reference))
+        expected = expected_texts(reference)
+        for each in list(expected) if any(map(offered_choices, self.offers)) else ():
+            if choice := right_choice(self.offers, single_letter(each), trimmed(each), [str.__eq__, self._is_same]):
+                is_unique = not any(self._is_same(choice.value, other) for other in choice.others.values())
+                expected |= {choice.letter, choice.value} if is_unique else {choice.letter}
+        return extracted is not None and any(self._is_same(extracted, each) for each in expected)
+
+    def _is_same(self, first: str, second: str) -> bool:
+        return self._items(as_text(first)) == self._items(as_text(second))
 
     def _items(self, text: str) -> list[str]:
         if not self.needs_all_parts:

@@ -17,8 +17,10 @@ from gvm_api.wording import counted
 from gvm_runs.figures.unjudged import failure_advice
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
+from gvm_tasks.prompts.template import filled_in
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.context import Context, Response
+from gvm_tasks.rewards.math.counted_nouns import last_user_text
 from gvm_tasks.rewards.stop_texts import final_stop
 from gvm_tasks.rewards.verifier import Verdict, Verifier
 
@@ -151,7 +153,13 @@ def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[st
     frame = Frame("" if completion.startswith(opened) else opened, final_stop(completion, stop))
     question = question if isinstance(question, list) else str(question)
     answer_column = dataset.answer_field if dataset else "answer"
-    context = Context(question=question, row=row, answer_column=answer_column, token_ids=token_ids, frame=frame)
+    try:
+        shown = filled_in(dataset.prompt_template, last_user_text(question), row) if dataset else ""
+    except ValueError as error:
+        raise ValueError(f"line {number}: a column of promptTemplate {error}") from error
+    context = Context(
+        question=question, shown=shown, row=row, answer_column=answer_column, token_ids=token_ids, frame=frame
+    )
     return Response(str(completion), "" if expected is None else expected, context)
 
 

@@ -158,7 +158,8 @@ class Part:
                     )
                 return as_score(context.ending.reward)
             if self.spec.is_built_in:
-                context = Context(question=context.question, frame=Frame(context.frame.opened, context.frame.stop))
+                frame = Frame(context.frame.opened, context.frame.stop)
+                context = Context(question=context.question, shown=context.shown, frame=frame)
             return self._limited(Score(*await self._judge(Response(completion, answer, context))))
         except CallError as error:
             return error

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.rewards.context import NO_CONTEXT, Context, Ending, Response
+from gvm_tasks.rewards.math.counted_nouns import last_user_text
 from gvm_tasks.rewards.part import Part
 from gvm_tasks.rewards.score import Score
 from gvm_tasks.workers import credentials
@@ -194,6 +195,7 @@ class Verifier:
         start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
         context = Context(
             question=prompt.question,
+            shown=last_user_text(list(prompt.messages)) or prompt.text,
             row=prompt.row,
             answer_column=prompt.answer_column,
             source=prompt.source,

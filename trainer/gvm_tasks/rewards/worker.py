@@ -3,6 +3,7 @@
 import re
 import resource
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -12,6 +13,7 @@ from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.context import Context, Response
 from gvm_tasks.rewards.exact import ExactReward
 from gvm_tasks.rewards.math import MathReward
+from gvm_tasks.rewards.math.counted_nouns import last_user_text
 from gvm_tasks.rewards.pattern import AnswerPattern
 from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.regex import RegexReward
@@ -111,7 +113,11 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
 
 
 def _call_built_in(part: Judge, reward: Callable[..., object], completion: str, answer: Any, context: Context) -> Score:
-    reward, frame = reward.asked(context.question) if isinstance(reward, MathReward) else reward, context.frame
+    if isinstance(reward, MathReward):
+        reward = replace(reward, question=context.question)
+    if isinstance(reward, MathReward | ExactReward):  # an instruction in the template may run into the last choice
+        reward = replace(reward, offers=list(dict.fromkeys([last_user_text(context.question), context.shown])))
+    frame = context.frame
     texts = _texts_to_judge(part, frame.for_built_in(completion), frame.stop)
     return as_score(any(reward(text, answer) for text in texts))
 

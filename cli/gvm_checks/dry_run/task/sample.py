@@ -12,6 +12,7 @@ from gvm_checks.dry_run.task.forms import BARE, Form
 from gvm_tasks.prompts.cells import Message
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.template import apply_template, with_system_prompt
+from gvm_tasks.rewards.choices import offered_choices
 from gvm_tasks.rewards.math.grammar import split_choice
 
 CHANCE = 0.05
@@ -19,7 +20,6 @@ CHANCE = 0.05
 _NUM_SAMPLED, _MOST_COUNTED = 500, 100_000
 _END_CHARACTERS = 3000
 """Instructions stand at the start or the end of a long message."""
-_CHOICE = re.compile(r"(?:^|(?<=\s))\(?([A-J])[.):] *(.+?)(?=,? +\(?[B-J][.):]|\s*$)", re.MULTILINE)
 
 
 class TaskRow(NamedTuple):
@@ -38,8 +38,8 @@ class TaskRow(NamedTuple):
     @property
     def choices(self) -> dict[str, str]:
         """The texts of the prompt's choices by their letters. Empty unless it has at least A and B."""
-        choices = dict(_CHOICE.findall(self.text))
-        return choices if {"A", "B"} <= choices.keys() else {}
+        choices = offered_choices(self.text)
+        return choices if "A" in choices else {}  # (a) and (b) are more often parts of a task
 
 
 class Repeats(NamedTuple):

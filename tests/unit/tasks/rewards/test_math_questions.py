@@ -28,9 +28,9 @@ RHINOS = "Im Zoo leben 5 große und 7 kleine Tiere. Wie viele Nashörner sind es
 )
 def test_a_noun_that_the_question_asks_about_is_a_unit(question, given):
     response = rf"\boxed{{{given}}}"
-    assert MathReward().asked(question)(response, "12") == 1.0
-    assert MathReward().asked(question)(response, "13") == 0.0
-    assert MathReward().asked("Wie viele sind es?")(response, "12") == 0.0
+    assert MathReward(question=question)(response, "12") == 1.0
+    assert MathReward(question=question)(response, "13") == 0.0
+    assert MathReward(question="Wie viele sind es?")(response, "12") == 0.0
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_a_noun_that_the_question_asks_about_is_a_unit(question, given):
     ],
 )
 def test_other_words_of_the_question_are_not_units(question, answer, given):
-    assert MathReward().asked(question)(rf"\boxed{{{given}}}", answer) == 0.0
+    assert MathReward(question=question)(rf"\boxed{{{given}}}", answer) == 0.0
 
 
 @pytest.mark.parametrize(

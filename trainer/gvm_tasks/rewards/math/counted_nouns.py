@@ -26,11 +26,12 @@ def without_counted_noun(answer: str, reference: str, question: Question) -> Ite
     if count and re.fullmatch(_INTEGER, tex.normalise(reference)):
         noun = re.escape(count[2])
         asking = rf"(?i)(?<!\w)(?:(?:(?:{_HOW_MANY})\s+|combien d['’]){noun}|{noun} {_AFTER_THE_NOUN})(?!\w)"
-        if re.search(asking, unicodedata.normalize("NFC", _text(question))):
+        if re.search(asking, unicodedata.normalize("NFC", last_user_text(question))):
             yield count[1]
 
 
-def _text(question: Question) -> str:
+def last_user_text(question: Question) -> str:
+    """The question itself, or what its last user message says."""
     if isinstance(question, str):
         return question
     user_texts = [

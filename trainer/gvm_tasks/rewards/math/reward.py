@@ -1,5 +1,6 @@
 """The `math` reward: the final answer equals the expected one mathematically."""
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -8,11 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.built_in import BuiltInReward, as_one_list, references
-from gvm_tasks.rewards.math import markdown, statements
+from gvm_tasks.rewards.choices import RightChoice, offered_choices, right_choice
+from gvm_tasks.rewards.math import markdown, statements, tex
 from gvm_tasks.rewards.math.answers import expected_answer, readings, single_letter
 from gvm_tasks.rewards.math.calculus import closed_form
 from gvm_tasks.rewards.math.counted_nouns import Question, without_counted_noun
 from gvm_tasks.rewards.math.digits import ascii_digits
+from gvm_tasks.rewards.math.grammar import split_choice
 from gvm_tasks.rewards.math.references import is_written_list
 
 if TYPE_CHECKING:
@@ -28,14 +31,11 @@ class MathReward(BuiltInReward):
     pattern: AnswerPattern | None = None
     require_order: bool = False
     question: Question = ""
+    """It may name what the answer counts."""
     ignores_case: bool = False
     """Whether case is ignored in an answer that is a single letter. In a formula, R and r stay different."""
     ignores_order: bool = False
     """Whether an array is one list in any order."""
-
-    def asked(self, question: Question) -> MathReward:
-        """The reward for responses to this question, which may name what they count."""
-        return replace(self, question=question)
 
     def __call__(self, completion: str, answer: Any) -> float:
         """Score one completion. If the job says whether order counts, an array is one list, unless it has lists."""
@@ -56,9 +56,37 @@ class MathReward(BuiltInReward):
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        is_equal, expected = self.load(), markdown.plain(expected_answer(ascii_digits(reference)))
+        expected = markdown.plain(expected_answer(ascii_digits(reference)))
+        with suppress(RecursionError):
+            if choice := self._right_choice(expected):
+                has_case = self.ignores_case or choice.letter.islower()
+                letters = {choice.letter.upper(), *choice.letter.lower() * has_case}
+                is_given = any(self._gives(text, each) for each in {expected, choice.value, *letters})
+                return is_given and not any(self._is_wrong(each, choice) for each in self._readings(text))
+        return self._gives(text, expected)
+
+    def _right_choice(self, expected: str) -> RightChoice | None:
+        if not any(map(offered_choices, self.offers)):
+            return None
+        letter, value = _letter_and_value(expected)
+        return right_choice(self.offers, letter, value, [_is_same_text, self.load()])
+
+    def _is_wrong(self, reading: str, choice: RightChoice) -> bool:
+        """Whether it names another choice. If two have one value, as 2/4 and 1/2 do, their spelling decides."""
+        if len(reading) > _LONGEST_ANSWER:
+            return False
+        (letter, value), is_equal = _letter_and_value(markdown.plain(reading)), self.load()
+        if letter.isupper() and letter in map(str.upper, choice.others):
+            return True
+        return not _is_same_text(choice.value, value) and any(
+            _is_same_text(other, value) or (is_equal(other, value) and not is_equal(choice.value, value))
+            for other in choice.others.values()
+        )
+
+    def _gives(self, text: str, expected: str) -> bool:
+        is_equal = self.load()
         if self.ignores_case and (letter := single_letter(expected)):
-            return any(replace(self, ignores_case=False).accepts(text, case) for case in (letter, letter.lower()))
+            return any(replace(self, ignores_case=False)._gives(text, case) for case in (letter, letter.lower()))
         longest = max(_LONGEST_ANSWER, 2 * len(expected))
         answers = [markdown.plain(reading) for reading in self._readings(text) if len(reading) <= longest]
         with suppress(RecursionError):  # hundreds of brackets are no answer
@@ -77,3 +105,14 @@ class MathReward(BuiltInReward):
             return readings(ascii_digits(thinking.without_tool_calls(text)))
         captured = markdown.plain(ascii_digits(self.pattern.find(text) or "")).strip()
         return [captured, *statements.without_remark(captured.removesuffix("."))] if captured else []
+
+
+def _letter_and_value(answer: str) -> tuple[str, str]:
+    r"""("B", "12") for "(B) 12", ("B", "B") for \text{B}, and ("", "12") for 12."""
+    letter, value = split_choice(answer)
+    alone = re.fullmatch(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*", value)
+    return letter or (alone[1] if alone else ""), value
+
+
+def _is_same_text(first: str, second: str) -> bool:
+    return tex.normalise(first).replace(" ", "") == tex.normalise(second).replace(" ", "")

@@ -1,0 +1,90 @@
+"""If a question offers choices, the right one counts by its letter and by its value, and no other does."""
+
+import json
+from string import ascii_uppercase
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gvm_api.spec import DatasetSpec, RewardSpec
+from gvm_tasks.rewards import Verifier, score_lines
+from gvm_tasks.rewards.choices import offered_choices
+from gvm_tasks.rewards.exact import ExactReward
+from gvm_tasks.rewards.math import MathReward
+
+LABELS = ["{}. {}", "({}) {}", "{}) {}", "{}){}", "{}: ${}$", "**{}.** {}", "[{}] {}", "（{}）{}", "{}．{}"]
+LAYOUTS = st.tuples(
+    st.sampled_from(["Which one?", "Go from A. Then find f(a) at point B.", "Q: Odd?\nA. 1\nB. 2\n\nQ: Which?"]),
+    st.sampled_from([*LABELS, r"$\textbf{{({})}}\ {} \qquad$"]),
+    st.sampled_from(["\n", "\r\n", "  ", ", "]),
+    st.sampled_from(["", "\nPut your answer in a box.", ". Put your answer in a box."]),
+)
+NUMBERS = st.lists(
+    st.integers(-50, 999).map(str) | st.sampled_from([r"\frac{1}{3}", "2.5"]), unique=True, min_size=3, max_size=9
+)
+WORDS = st.lists(st.sampled_from(["Oslo", "New York", "Lima", "St. Louis", "Rome"]), unique=True, min_size=3)
+
+
+def question_with(values, layout):
+    stem, label, separator, instruction = layout
+    return f"{stem}\n{separator.join(map(label.format, ascii_uppercase, values, strict=False))}{instruction}"
+
+
+def boxed(question, given, answer):
+    return MathReward(offers=[question])(rf"\boxed{{{given}}}", answer)
+
+
+@given(NUMBERS, LAYOUTS, st.booleans(), st.data())
+def test_math_accepts_the_right_choice_in_each_form_and_no_other(values, layout, has_letter, data):
+    *offered, unoffered = values
+    right, wrong = data.draw(st.permutations(list(zip(ascii_uppercase, offered, strict=False))))[:2]
+    question, answer = question_with(offered, layout), right[0 if has_letter else 1]
+    for each in (*right, f"({right[0]})", rf"\text{{{right[0]}}}", "{}. {}".format(*right)):
+        assert boxed(question, each, answer) == 1, each
+    for each in (*wrong, unoffered, f"{wrong[0]}. {right[1]}", f"({right[0]}) {wrong[1]}", f"{right[0]}, {wrong[0]}"):
+        assert boxed(question, each, answer) == 0, each
+
+
+@given(WORDS, LAYOUTS, st.booleans(), st.data())
+def test_exact_accepts_the_right_choice_by_letter_and_text_and_no_other(values, layout, has_letter, data):
+    choices = list(zip(ascii_uppercase, values, strict=False))
+    right, reward = data.draw(st.sampled_from(choices)), ExactReward(offers=[question_with(values, layout)])
+    accepted = {each for choice in choices for each in choice if reward(each, right[0 if has_letter else 1])}
+    assert accepted == set(right)
+
+
+@pytest.mark.parametrize(
+    ("question", "answer", "accepted", "rejected"),
+    [
+        ("Which is simplest? A. 2/4 B. 1/2", "B", ["B", "1/2"], ["A", "2/4"]),
+        ("Which is simplest? A. 2/4 B. 1/2", "1/2", ["B", "1/2"], ["A", "2/4"]),
+        ("How long? A. 7 cm B. 8 cm", "7", ["A", "7", "7 cm"], ["B", "8"]),
+        ("How many? a ) 38 , b ) 27", "b", ["b", "B", "27"], ["a", "38"]),
+        ("Who won? A. B  B. C  C. A", "B", ["B"], ["A", "C"]),
+        ("Which? A. 7  B. 7  C. 8", "7", ["7"], ["C"]),
+        ("Which? A. e  B. 1  C. 2  D. 3  E. 5", "e", ["A", "e"], ["E", "5"]),
+        ("Which? A. 5  B. 6", "7", ["7"], ["A", "B"]),
+        ("Take set A: 5 and set B: 7. Which number is larger?", "7", ["7"], ["B"]),
+        ("Let P(A) = 0.5 and P(B) = 0.2. Find the larger.", "0.5", ["0.5"], ["A"]),
+        ("(a) Find x. (b) Find y.", "7", ["7"], ["a", "b"]),
+    ],
+)
+def test_only_what_the_question_settles_is_accepted(question, answer, accepted, rejected):
+    assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted
+
+
+def test_a_label_inside_a_choice_begins_no_list():
+    assert list(offered_choices("Which?\nA. Iron\nB. Vitamin A.\nC. Vitamin B.").values()) == [
+        "Iron",
+        "Vitamin A",
+        "Vitamin B",
+    ]
+
+
+def test_workers_see_the_choices_of_the_question_and_those_that_the_template_adds():
+    rows = [{"prompt": "1 + 6?\nA. 8  B. 7"}, {"prompt": "1 + 6?", "options": [8, 7]}, {"prompt": "1 + 6?"}]
+    lines = [json.dumps(row | {"answer": 7, "completion": r"\boxed{B}"}) for row in rows]
+    dataset = DatasetSpec(path="rows.jsonl", prompt_template="{prompt}\n{options:A}")
+    with Verifier(RewardSpec(workers=1, timeout_seconds=120)) as verifier:
+        assert [json.loads(line)["reward"] for line in score_lines(lines, verifier, dataset)] == [1, 1, 0]
