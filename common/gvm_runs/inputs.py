@@ -11,7 +11,7 @@ from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
 from gvm_api.keys import slow_digest
-from gvm_api.migrations.pins import earlier_pins
+from gvm_api.migrations.pins import current_pins
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 from gvm_runs.directory import RunDirectory, replace_file
 from gvm_runs.pins import RunPins
@@ -77,7 +77,7 @@ def pins_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunPins:
     state, model = json.loads(loop_state), json.loads(origin or "{}")
     if not (isinstance(state, dict) and isinstance(model, dict)):
         raise ValueError("a file contains no object")
-    pins = RunPins.model_validate(model.get("pins") or earlier_pins(state, model), extra="ignore")
+    pins = RunPins.model_validate(current_pins(state, model), extra="ignore")
     return pins.model_copy(update={"is_new": False})
 
 

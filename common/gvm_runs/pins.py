@@ -19,6 +19,8 @@ class RunPins(Contract):
     """Whether only the run's checkpoints have its tokenizer, because the starting model's is now read differently."""
     has_plain_scale: bool | None = UNSET
     """Whether Adam's moments, `maxGradNorm` and `adamEpsilon` are in units of a loss without `trl_scale`."""
+    omits_markers: bool = True
+    """Whether a word such as "proof" among mathematical answers counts as an empty answer."""
 
     is_new: bool = True
     """False if the run has a checkpoint, or is being evaluated."""

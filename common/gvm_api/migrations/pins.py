@@ -1,4 +1,4 @@
-"""The pins of a checkpoint from before release 0.13.0, which follow from what it recorded instead."""
+"""The pins of a checkpoint. Before release 0.13.0, they follow from what it recorded instead."""
 
 from typing import Any
 
@@ -6,8 +6,13 @@ from gvm_api.migrations.retired import found_at
 from gvm_api.migrations.table import RETIRED_POLICIES
 
 
-def earlier_pins(loop_state: dict[str, Any], origin: dict[str, Any]) -> dict[str, Any]:
+def current_pins(loop_state: dict[str, Any], origin: dict[str, Any]) -> dict[str, Any]:
     """The fields of the pins, given loop.json and gvm_checkpoint.json, which is empty before release 0.6.0."""
+    recorded = origin.get("pins") or _unrecorded_pins(loop_state, origin)
+    return {"omitsMarkers": False, **recorded}  # a run that began before 0.14.0 keeps its rows
+
+
+def _unrecorded_pins(loop_state: dict[str, Any], origin: dict[str, Any]) -> dict[str, Any]:
     conventions = origin.get("conventions") or {}
     policy = found_at(loop_state, "allocator.allocation.policy")
     return {

@@ -57,6 +57,7 @@ def test_the_checkpoints_of_each_release_show_what_it_fixed(
         left_out=(),
         has_own_tokenizer=has_own_tokenizer,
         has_plain_scale=has_plain_scale,
+        omits_markers=False,
         is_new=False,
         tokenizer=tokenizer,
     )

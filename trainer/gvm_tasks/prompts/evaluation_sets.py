@@ -12,6 +12,7 @@ from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
 from gvm_runs.pins import RunPins
 from gvm_tasks.prompts.files.folders import named_splits
 from gvm_tasks.prompts.files.formats import reading_error
+from gvm_tasks.prompts.markers import is_offered
 from gvm_tasks.prompts.mixture import shares
 from gvm_tasks.prompts.problems import Problems, cell_checksum
 from gvm_tasks.prompts.rows import check_path, open_hub
@@ -20,6 +21,7 @@ _FOR_EVALUATION = ("validation", "valid", "val", "dev", "test", "eval", "evaluat
 """Splits in the order of preference. The first set chooses the best model, which is what validation data is for."""
 _ONE_IN = 10
 _NUM_COMPARED, _CHANCE = 200, 0.001
+_MOST_CLASSES, _MOST_PLACEHOLDERS, _FEWEST_ROWS = 12, 3, 4
 _MOST_ON_GPUS, _MOST_ON_CPUS, _LEAST_OF_SOURCE = 500, 64, 32
 
 
@@ -93,20 +95,37 @@ def _most_held_out(spec: JobSpec, source: int) -> int:
 
 
 def placeholder_answer(evaluated: Problems, training: Problems) -> str | None:
-    """The one answer that all rows of a set have, if the training answers make that too unlikely to be chance."""
+    """The most frequent answer of a set, if that hides its real ones.
+
+    Either all rows have it, and the training answers make that too unlikely to be chance, or most have one of a few
+    that are none of the training rows' classes, and that their prompts do not offer.
+    """
     if evaluated.rows is training.rows or not evaluated.data.answer_field:
         return None
-    answers, usual = (_some_answers(problems) for problems in (evaluated, training))
-    if len(answers) != 1 or len(usual) < 2:
+    rows = _some_answers(evaluated)
+    answers, usual = Counter(rows.values()), Counter(_some_answers(training).values())
+    if not answers or len(usual) < 2:
         return None
-    ((answer, count),) = answers.items()
-    return answer if (usual[answer] / usual.total()) ** (count - 1) < _CHANCE else None
+    ((answer, count),) = answers.most_common(1)
+    if len(answers) == 1 and (usual[answer] / usual.total()) ** (count - 1) < _CHANCE:
+        return answer
+    classes = {each.casefold() for each in usual}
+    outside = Counter(each for each in rows.values() if each.casefold() not in classes)
+    are_classes = len(classes) <= _MOST_CLASSES and min(usual.values()) > 1
+    if not (are_classes and len(outside) <= _MOST_PLACEHOLDERS and 2 * outside.total() > max(len(rows), _FEWEST_ROWS)):
+        return None
+    # Another task has other classes, but seldom numbers that its prompts do not explain.
+    is_same_task = _place(evaluated.data) == _place(training.data) or outside.total() < len(rows)
+    if not (is_same_task or all(each.lstrip("-").isdecimal() for each in outside)):
+        return None
+    offered = (is_offered(each, [evaluated.wording(at) for at in rows if rows[at] == each]) for each in outside)
+    return None if all(offered) else outside.most_common(1)[0][0]
 
 
-def _some_answers(problems: Problems) -> Counter[str]:
+def _some_answers(problems: Problems) -> dict[int, str]:
     numbers = problems.rows.numbers
     spread = random.Random(0).sample(numbers, min(len(numbers), _NUM_COMPARED))
-    return Counter(str(problem.answer) for problem in filter(None, map(problems.at, spread)))
+    return {problem.number: str(problem.answer) for problem in filter(None, map(problems.at, spread))}
 
 
 def evaluated_questions(spec: JobSpec, sets: Iterable[Problems]) -> frozenset[int]:

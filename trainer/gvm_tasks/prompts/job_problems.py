@@ -88,8 +88,8 @@ class JobProblems:
             if problems is not None and (answer := placeholder_answer(problems, self.training[at])) is not None:
                 yield SpecProblem(
                     problems.field_name,
-                    f"the answer is {quoted(answer, 40)} throughout {problems.rows.source}, unlike in the training "
-                    "data, so it is a placeholder",
+                    f"most answers in {problems.rows.source} are placeholders such as {quoted(answer, 40)}, unlike in "
+                    "the training data",
                     "evaluate on a split with real answers, or remove this set to hold out training rows",
                     is_proved=True,
                 )
@@ -119,6 +119,16 @@ def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:
     return [part for part in spec.reward.resolved_parts if not problems.rewards or part.name in problems.rewards]
 
 
+def _note_markers(problems: Problems, spec: JobSpec, pins: RunPins, dataset: DatasetSpec) -> None:
+    """Users' own rewards may give such words a meaning."""
+    names = problems.rewards or spec.reward.deciding_first
+    deciding = next(part for part in spec.reward.resolved_parts if part.name == names[0])
+    if pins.omits_markers and deciding.needs_answer and problems.data.answer_field:
+        problems.note_markers(dataset.system_prompt)
+    else:
+        problems.markers = frozenset()
+
+
 def read_problems(
     spec: JobSpec, pins: RunPins = NEW_RUN, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True
 ) -> JobProblems:
@@ -134,6 +144,8 @@ def read_problems(
     ]
     for problems, source in zip(training, spec.dataset.sources, strict=False):
         problems.source, problems.rewards = source.name, source.rewards
+    for problems, dataset in zip(training, spec.dataset.sets, strict=True):
+        _note_markers(problems, spec, pins, dataset)
     sets, evaluation, decisions = [], {}, list[str]()
     for index, written in enumerate(spec.evaluation.datasets):
         data, field_name = written, f"spec.evaluation.datasets[{index}]"
@@ -206,6 +218,8 @@ def _evaluation_set(
     # Accuracy needs only the part that decides, and must not fall because another one fails.
     parts = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)
     problems.rewards = parts if spec.evaluation.metric == "reward" else parts[:1]
+    if problems.rows is not training[at or 0].rows or located.answer_field != training[at or 0].data.answer_field:
+        _note_markers(problems, spec, pins, spec.dataset if at is None else spec.dataset.sets[at])
     if data.hold_out is not None:
         problems.chosen = sorted(problems.spread(data.hold_out).values()) or None  # without any, iterating says why
     return problems

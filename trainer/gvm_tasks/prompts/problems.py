@@ -4,11 +4,12 @@ import hashlib
 import json
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DataSpec
+from gvm_api.wording import quoted
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.images.image import Image
 from gvm_tasks.prompts.cells import (
@@ -24,6 +25,7 @@ from gvm_tasks.prompts.cells import (
 )
 from gvm_tasks.prompts.damage import damaged_command
 from gvm_tasks.prompts.image_columns import unseen_images, unseen_media
+from gvm_tasks.prompts.markers import as_word, find_markers
 from gvm_tasks.prompts.prefill import is_solution, without_prefill
 from gvm_tasks.prompts.row_images import RowImages, readable, without_bytes
 from gvm_tasks.prompts.rows import Rows
@@ -103,6 +105,8 @@ class Problems:
     rewards: Sequence[str] = ()
     keeps_unanswered: bool = False
     """Whether rows with an empty answer are used, because the job does not train on rewards."""
+    markers: frozenset[str] = frozenset()
+    """Words that count as an empty answer. See `note_markers`."""
     chosen: Sequence[int] | None = None
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
@@ -159,10 +163,29 @@ class Problems:
         if 2 * self.num_unanswered > len(numbers):
             raise SpecError(
                 f"{self.field_name}.answerField",
-                f"{self.rows.where(self.first_unanswered)}, column {self.data.answer_field!r} is empty, as in "
-                f"{self.num_unanswered} of {len(numbers)} rows",
+                f"{self.rows.where(self.first_unanswered)}, column {self.data.answer_field!r} is {self._missing}, "
+                f"as in {self.num_unanswered} of {len(numbers)} rows",
                 "choose another column, or remove these rows",
             )
+
+    def note_markers(self, system_prompt: str | None) -> None:
+        """Find the words that stand for a missing answer. The `markers` so far are those of the training set."""
+        unmarked = replace(self, markers=frozenset())
+        answers = ((number, self.rows.cell(number, self.data.answer_field, as_answer)) for number in self.rows.numbers)
+        self.markers = find_markers(
+            ((number, answer) for number, answer in answers if answer is not None),
+            lambda number: f"{system_prompt or ''}\n{unmarked.wording(number)}",
+            self.markers,
+        )
+
+    def wording(self, number: int) -> str:
+        """The template and the texts of a row with an answer."""
+        problem = self.at(number)
+        return "\n".join([self.template, *(problem.written if problem else ())])
+
+    @property
+    def _missing(self) -> str:
+        return " or ".join(["empty", *(quoted(word, 40) for word in sorted(self.markers)[:5])])
 
     def note_oddities(self, problem: Problem) -> None:
         """Record the first row with damaged TeX, a final assistant message, an object as answer, or a header."""
@@ -187,6 +210,7 @@ class Problems:
         """
         rows, data = self.rows, self.data
         answer = rows.cell(number, data.answer_field, as_answer) if data.answer_field else ""
+        answer = None if self.markers and as_word(answer) in self.markers else answer
         if answer is None and not self.keeps_unanswered:
             return None
         answer = "" if answer is None else answer
@@ -293,7 +317,9 @@ class Problems:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
             first = self.rows.where(self.first_unanswered)
             yield SpecProblem(
-                f"{self.field_name}.answerField", f"{counted} left out because the answer is empty, first {first}"
+                f"{self.field_name}.answerField",
+                f"{counted} left out because the answer is {self._missing}, first {first}",
+                "if such a word is a real answer, offer it in promptTemplate" if self.markers else "",
             )
         if self.first_header:
             yield SpecProblem(

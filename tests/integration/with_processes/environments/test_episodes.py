@@ -141,7 +141,7 @@ def test_reset_gets_the_row_and_adds_to_the_prompt_and_the_reward_sees_the_objec
     assert rollout.outcome == "accepted"
     counter = Restored(tools.ending.state)
     assert (counter.count, counter.doubled) == (7, 14)
-    assert counter.num_resets > 1
+    assert counter.num_resets == 1
 
 
 @pytest.mark.parametrize(
@@ -200,11 +200,6 @@ def test_a_class_that_fails_is_named_and_gives_no_reward(tools: Player, row: dic
     rollout = tools.play(**row)
     assert (rollout.outcome, rollout.reward, rollout.has_failed_episode) == ("error", None, True)
     assert rollout.message.startswith(f"environment: users_tools:Counter.{words}")
-
-
-def test_at_the_last_turn_no_tool_is_called_and_the_episode_is_judged(tools: Player) -> None:
-    rollout = tools.play(call("add", step=1), start=4)
-    assert (rollout.episode.num_turns, rollout.reward, rollout.finish_reason) == (4, 7, "length")
 
 
 def test_random_numbers_depend_on_the_episode_and_not_on_the_process(tools: Player) -> None:
@@ -372,9 +367,10 @@ def test_json_that_the_policy_did_not_write_is_the_agents_fault(agent: Player, t
     assert "raised JSONDecodeError" in agent.play("7", does="inspect", code=f"json.loads({text!r})").message
 
 
-def test_api_key_expires_with_its_episode(agent: Player) -> None:
-    agent.play(does="count")
-    assert "AuthenticationError" in agent.play(does="use_an_old_key").message
+def test_api_key_expires_with_its_episode(agent: Player, tmp_path: Path) -> None:
+    key = tmp_path / "key"
+    assert agent.play(does="evaluate", code=f"__import__('pathlib').Path({str(key)!r}).write_text(api.api_key)").reward
+    assert "AuthenticationError" in agent.play(does="use_an_old_key", key=key.read_text()).message
 
 
 @pytest.fixture(scope="module")

@@ -1,0 +1,112 @@
+"""Rows whose answer only marks that there is none are neither trained nor scored on."""
+
+import json
+import tempfile
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from gvm_api.errors import refusals
+from gvm_api.spec import JobSpec
+from gvm_runs.inputs import pins_of_checkpoint
+from gvm_runs.pins import NEW_RUN
+from gvm_tasks.prompts.job_problems import read_problems
+
+MARKERS = st.dictionaries(
+    st.sampled_from(["proof", "notfound", "None", "N/A", r"\text{unknown}", "not found", "略"]),
+    st.integers(2, 6),
+    min_size=1,
+    max_size=3,
+)
+FORMS = st.sampled_from(["{}", r"\frac{{1}}{{{}}}", "x + {}", "Add them.\n#### {}"])
+QUICK = settings(max_examples=25)
+
+
+def rows_with(counts, prompt="Show claim {}."):
+    answers = [answer for answer, count in counts.items() for _ in range(count)]
+    return [{"prompt": prompt.format(at, answer), "answer": answer} for at, answer in enumerate(answers)]
+
+
+def sums(num, form="{}"):
+    return [{"prompt": f"What is {at} + 2?", "answer": form.format(at + 2)} for at in range(num)]
+
+
+def read(train, test=None, pins=NEW_RUN, dataset=(), **sections):
+    """The answers that are trained on, those that are scored, and the warnings."""
+    with tempfile.TemporaryDirectory() as folder:
+        for name, rows in {"train": train, "test": test or ()}.items():
+            Path(folder, f"{name}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+        sections |= {"evaluation": {"datasets": [{"name": "t", "path": f"{folder}/test.jsonl"}]}} if test else {}
+        fields = {"model": {"path": "m"}, "dataset": {"path": f"{folder}/train.jsonl", **dict(dataset)}, **sections}
+        problems = read_problems(JobSpec.model_validate(fields), pins)
+        trained, scored = (
+            [problem.answer for each in sets for problem in each]
+            for sets in (problems.training, problems.evaluation.values())
+        )
+        return trained, scored, problems.remarks()
+
+
+@QUICK
+@given(st.integers(18, 150), FORMS, MARKERS, st.randoms())
+def test_rows_with_markers_are_left_out_and_the_user_is_told(num, form, markers, random):
+    rows = sums(num, form) + rows_with(markers)
+    trained, scored, (warning,) = read(random.sample(rows, len(rows)))
+    assert sorted(trained + scored) == sorted(row["answer"] for row in sums(num, form))
+    assert f"{sum(markers.values())} rows are left out because the answer is empty or '" in warning
+
+
+@QUICK
+@given(st.integers(18, 60), MARKERS, st.sampled_from(["row", "promptTemplate", "systemPrompt"]))
+def test_words_that_the_prompts_offer_stay(num, words, place):
+    rows = sums(num) + rows_with(words, "Solve {}, or say {}." if place == "row" else "Solve {}.")
+    offer = f"You may say {', '.join(words)}." + " {prompt}" * (place == "promptTemplate")
+    trained, scored, _ = read(rows, dataset={} if place == "row" else {place: offer})
+    assert len(trained + scored) == len(rows)
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        sums(30) + rows_with({"proof": 1}),
+        sums(30) + rows_with({"yes": 5, "No": 5, "Monday": 3, "infinity": 2, "B": 4, "no solution": 2}),
+        sums(30) + rows_with({"xy": 3}, "Multiply x by {} y."),
+        sums(5) + rows_with({"positive": 20, "negative": 20}),
+        sums(30) + rows_with(dict.fromkeys(["Oslo", "Lima", "Rome", "Bern", "Kyiv", "Riga", "Doha", "Suva"], 3)),
+    ],
+)
+def test_real_answers_stay(rows):
+    trained, scored, warnings = read(rows)
+    assert (len(trained + scored), warnings) == (len(rows), [])
+
+
+def test_a_marker_of_the_training_set_need_not_recur_in_an_evaluation_set():
+    test = sums(50)[40:] + rows_with({"proof": 1, "circle": 1, "None": 2}, "Other claim {}.")
+    _, scored, _ = read(sums(30) + rows_with({"proof": 3}), test)
+    assert [answer for answer in scored if answer.isalpha()] == ["circle"]
+
+
+def test_a_reward_of_the_users_own_and_a_run_of_an_earlier_release_keep_their_rows():
+    rows = sums(30) + rows_with({"proof": 3})
+    earlier = pins_of_checkpoint(b"{}", json.dumps({"pins": {"leftOut": []}}).encode())
+    resumed = pins_of_checkpoint(b"{}", json.dumps({"pins": NEW_RUN.recorded().model_dump(mode="json")}).encode())
+    cases = [{"reward": {"type": "python", "function": "a:b"}}, {"pins": earlier}, {"pins": resumed}]
+    assert [sum(map(len, read(rows, **case)[:2])) for case in cases] == [33, 33, 30]
+
+
+@pytest.mark.parametrize(
+    ("answers", "prompt", "is_refused"),
+    [
+        ({"yes": 1, "no": 1, "-1": 18}, "Test {}?", True),
+        ({"yes": 2, "-1": 9, "?": 9}, "Test {}.", True),
+        ({"0": 10, "1": 10}, "Test 0{}?", True),
+        ({"Yes": 9, "No": 9, "-1": 2}, "Test {}?", False),
+        ({"0": 10, "1": 10}, "Test {}? Say 0 or 1.", False),
+        ({"true": 10, "false": 10}, "Test {}?", False),
+        (dict.fromkeys(map(str, range(20, 40)), 1), "Test {}?", False),
+    ],
+)
+def test_a_set_whose_answers_are_mostly_none_of_the_classes_is_refused(answers, prompt, is_refused):
+    *_, warnings = read(rows_with({"yes": 10, "no": 30}), rows_with(answers, prompt))
+    assert bool(refusals(warnings)) == is_refused
