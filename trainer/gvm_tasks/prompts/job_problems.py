@@ -88,8 +88,8 @@ class JobProblems:
             if problems is not None and (answer := placeholder_answer(problems, self.training[at])) is not None:
                 yield SpecProblem(
                     problems.field_name,
-                    f"most answers in {problems.rows.source} are placeholders such as {quoted(answer, 40)}, unlike in "
-                    "the training data",
+                    f"the answer is {quoted(answer, 40)} throughout much or all of {problems.rows.source}, unlike in "
+                    "the training data, so it is a placeholder",
                     "evaluate on a split with real answers, or remove this set to hold out training rows",
                     is_proved=True,
                 )
