@@ -16,7 +16,7 @@ from tests.support.job_files import with_fixed_defaults
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
-from gvm_runs.verdicts.collapse import COLLAPSED
+from gvm_api.status import COLLAPSED
 from gvm_runs.verdicts.judgement import findings
 
 _SPEC = JobSpec.model_validate(

@@ -126,7 +126,7 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
             warn(learning.message.splitlines() if learning else ())
             _exit(_FAILED, f"job {job.name} has no good model: {status.message}")
         if status.phase == "Succeeded":
-            typer.echo(printable(f"{job.name}: Succeeded: {status.message}"), err=as_json)
+            typer.echo(printable(f"{job.name}: {status.heading}: {status.message}"), err=as_json)
             return
         advice = [*_warnings(status), *(next_steps(manifest, status, datetime.now(UTC)) if manifest else ())]
         warn(text for text in advice if text not in advised)

@@ -75,7 +75,7 @@ class Progress(Contract):
     """The model that the run hands out by default, once it has a checkpoint."""
 
     has_no_good_model: bool | None = Field(default=None, exclude_if=lambda has_none: not has_none)
-    """True if every checkpoint has collapsed, or is clearly worse than the start."""
+    """True if every checkpoint has collapsed, has had no update, or is clearly worse than the start."""
 
     accept_rate: float | None = None
     """Share of the last iteration's judged samples that were accepted."""

@@ -10,6 +10,8 @@ from gvm_api.migrations.records import current_status
 
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
 TERMINAL: frozenset[str] = frozenset({"Succeeded", "Failed"})
+NO_GOOD_MODEL, COLLAPSED = "NoGoodModel", "Collapsed"
+"""Reasons of the conditions Failed and Learning."""
 
 LearnerCondition = Literal["RewardJudging", "EnvironmentWorking", "TeacherScoring", "Mirrored", "Tracking"]
 """Conditions that the learner reports: of the reward, tools and agents, a teacher's server, mirror and trackers."""
@@ -184,7 +186,7 @@ class JobProgress(Contract):
     """What `gvm export`, `gvm download` and job:// take: the best good model, or without scores the latest."""
 
     has_no_good_model: bool | None = UNSET
-    """True if every checkpoint has collapsed, or is clearly worse than the start."""
+    """True if every checkpoint has collapsed, has had no update, or is clearly worse than the start."""
 
     accept_rate: float | None = None
     """Share of the last iteration's samples that were accepted."""
@@ -292,7 +294,8 @@ class JobStatus(Contract):
 
     phase: Phase = "Pending"
     """Pending: waiting for a node or another job. Starting: loading the model, or restarting. Running: training.
-    Suspended: stopped by spec.suspend, with no pods left. Succeeded or Failed: finished."""
+    Suspended: stopped by spec.suspend, with no pods left. Succeeded: finished with a good model. Failed: ended by an
+    error, or finished without a good model."""
 
     conditions: tuple[Condition, ...] = ()
     """Details with reasons, one entry per type."""
@@ -366,9 +369,21 @@ class JobStatus(Contract):
     _current = model_validator(mode="before")(staticmethod(current_status))
 
     @property
+    def has_finished(self) -> bool:
+        """Whether the run has reached its end. Without a good model, it has failed all the same."""
+        lacks_model = any((each.type, each.reason) == ("Failed", NO_GOOD_MODEL) for each in self.conditions)
+        return self.phase == "Succeeded" or (self.phase == "Failed" and lacks_model)
+
+    @property
     def has_ended_without_model(self) -> bool:
-        """Whether the job has reached its end, but has left no good model."""
-        return self.phase == "Succeeded" and bool(self.progress.has_no_good_model)
+        """Whether the run has reached its end, but has left no good model."""
+        return self.has_finished and bool(self.progress.has_no_good_model)
+
+    @property
+    def heading(self) -> str:
+        """The phase for people. A job that has collapsed only succeeds in that it has kept an earlier model."""
+        has_collapsed = any(each.reason == COLLAPSED for each in self.conditions)
+        return COLLAPSED if has_collapsed and self.phase == "Succeeded" else self.phase
 
     def role(self, name: str) -> RoleStatus:
         """Pods of one role; all counts are 0 if nothing has been reported yet."""

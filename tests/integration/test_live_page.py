@@ -12,6 +12,7 @@ import base64
 import itertools
 import json
 import re
+import shlex
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -26,8 +27,10 @@ from image_models import encoded, picture
 from live_run import JOB, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
+from gvm_api.load import load_job
 from gvm_cli.run.ports import free_ports
 from gvm_runs.display.transcript import transcript
+from gvm_runs.rewind import Rewind
 from gvm_tasks.images.image import Image
 
 playwright_api = pytest.importorskip("playwright.sync_api", reason=NO_PLAYWRIGHT)
@@ -112,7 +115,7 @@ def table_of(page: Any, chart: str) -> list[list[str]]:
     """Rows of a chart's table, which is shown for that."""
     unfold(page)
     toggle = page.locator(f"#{chart}-chart button")
-    if toggle.get_attribute("aria-pressed") == "false":
+    if toggle.inner_text().startswith("Show as table"):
         toggle.click()
     rows: list[list[str]] = page.locator(f"#{chart}-table tr").evaluate_all(
         "rows => rows.map(row => [...row.cells].map(cell => cell.innerText))"
@@ -138,8 +141,12 @@ def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_pag
         assert page.locator("#idle-chart").is_hidden(), "this run's learner did not record it"
         run.append(3, 4)
         expect(page, "#numbers", "60.0 %")
-        expect(page, "#numbers", "from 50.0 %: +10.0 points")
-        assert table_of(page, "accuracy") == [["iteration", "accuracy"], ["0", "50.0 %"], ["4", "60.0 %"]]
+        expect(page, "#numbers", "after iteration 4, from 50.0 %: +10.0 points")
+        assert table_of(page, "accuracy")[:2] == [
+            ["iteration", "accuracy", "95 % interval"],
+            ["0", "50.0 %", "43.9 % to 56.1 %"],
+        ]
+        expect(page, "#accuracy-chart button", "Show as plot")
         assert table_of(page, "variance")[-1] == ["4", "0.75", "0.5"]
         assert table_of(page, "histogram")[1:] == [[str(n), str(25 + (n < 6))] for n in range(3, 8)]
         assert page.title() == "arithmetic · GVM training"
@@ -152,8 +159,11 @@ def test_a_graded_reward_is_shown_from_the_last_change_of_its_set(run: Run, open
             file.write(json.dumps(metrics_line(at) | {"eval": {"heldout": score}}) + "\n")
     with run.served():
         page = open_page()
-        expect(page, "#numbers", "Mean reward, heldout−495 % interval −4.32 to −3.68from −8")
-        assert table_of(page, "held-out-reward")[1:] == [["1", "−8"], ["2", "−4"]]
+        expect(page, "#numbers", "Mean reward, heldout−495 % interval −4.32 to −3.68after iteration 2, from −8")
+        assert [row[:2] for row in table_of(page, "held-out-reward")[1:]] == [["1", "−8.000"], ["2", "−4.000"]]
+        page.get_by_role("radio", name="generated tokens").check(force=True)
+        expect(page, "#held-out-reward-table", "response tokens generated for training")
+        assert table_of(page, "held-out-reward")[-1][:3] == ["40,000", "2", "−4.000"]
 
 
 def test_a_mean_reward_from_before_training_is_labelled_so(run: Run, open_page: Open) -> None:
@@ -343,7 +353,7 @@ def test_convergence_is_shown_by_tokens_and_time_too(run: Run, open_page: Open) 
         expect(page, "#accuracy-plot", "iteration")
         page.get_by_role("radio", name="generated tokens").check(force=True)
         expect(page, "#accuracy-plot", "response tokens generated for training")
-        assert table_of(page, "accuracy")[1:] == [["0", "50.0 %"], ["80,000", "60.0 %"]]
+        assert [row[:3] for row in table_of(page, "accuracy")[1:]] == [["0", "0", "50.0 %"], ["80,000", "4", "60.0 %"]]
         page.get_by_role("radio", name="time").check(force=True)
         assert [row[0] for row in table_of(page, "accuracy")] == ["minutes since the start", "0.5", "1.57"]
         page.goto("about:blank")  # a page of the server would ask for an icon, and get a 404
@@ -528,8 +538,9 @@ def test_samples_are_filtered_by_verdict_and_text(run: Run, open_page: Open) -> 
         page.get_by_label("Find text").fill("#36")
         assert shown.count() == 1
         expect(page, "#detail", "train-0011")
-        page.get_by_label("Find text").fill("no such text")
-        expect(page, "#none-found", "None of the 12 samples on this page matches. To search all: gvm samples")
+        page.get_by_label("Find text").fill("it's $HOME")
+        command = shlex.split(page.inner_text("#search-command"))
+        assert command == ["gvm", "samples", "arithmetic", "-n", "default", "-i", "2", "--search=it's $HOME"]
         assert page.locator("#none-found").is_visible()
         assert page.locator("#detail").is_hidden()
 
@@ -608,7 +619,7 @@ def test_without_a_token_the_page_asks_for_it_and_says_when_it_is_wrong(run: Run
         for wrong in ("guess", "two words", "schlüssel"):
             page.get_by_label("Token", exact=True).fill(wrong)
             page.keyboard.press("Enter")
-            expect(page, "#token-why", "The token was rejected")
+            expect(page, "#token-why", "The token was rejected: it is not this job’s")
         page.get_by_label("Token", exact=True).fill(run.url)
         page.get_by_role("button", name="Open").click()
         expect(page, "#connection", "Live")
@@ -682,6 +693,11 @@ def test_a_run_that_is_interrupted_restarts_or_fails_is_never_shown_as_running(r
         expect(page, "#stage", "Interrupted after iteration 7")
         expect(page, "#stage-help", f"gvm resume {run.folder}")
         assert (page.inner_text("#phase"), page.is_visible("#time-left")) == ("Interrupted", False)
+    expect(page, "#stage", "Interrupted after iteration 7, when last seen at ")
+    page.locator("#iteration").fill("3")
+    page.keyboard.press("Enter")
+    expect(page, "#samples-of", f"iteration 7. The run does not answer; try: gvm samples {run.folder} -i 3")
+    assert page.input_value("#iteration") == "7"
     run.set_status("Starting")
     with run.served():
         expect(page, "#stage", "Restarting from iteration 5")
@@ -701,6 +717,61 @@ def test_the_histogram_counts_all_samples_and_ties_are_rounded_as_in_the_report(
         expect(page, "#numbers", "Accuracy, heldout81.2 %")
         expect(page, "#samples-of", "2 of the 128 samples of iteration 1")
         assert table_of(page, "rewards") == [["reward", "responses"], ["0.1", "100"], ["0.7", "26"], ["1", "2"]]
+        page.locator("#rewards-chart button").click()
+        middles = page.locator("#rewards-plot .bars .point").evaluate_all("bars => bars.map(bar => bar.getBBox().x)")
+        assert middles[1] - middles[0] == pytest.approx(2 * (middles[2] - middles[1]), abs=2)
+
+
+def test_fractions_can_be_sorted_and_compared_and_a_choice_keeps_its_samples(run: Run, open_page: Open) -> None:
+    run.fill(4)
+    run.write_samples(4, [sample(at, outcome="scored", reward=each) for at, each in enumerate([0.5, 0.93, 0.3])])
+    (run.folder / "evaluations").mkdir()
+    for iteration, reward in ((0, 0.25), (4, 0.75)):
+        results = {"accuracies": {"train-0000": 0}, "preview": [sample(0, outcome="scored", reward=reward)]}
+        run.put(f"evaluations/{iteration:06}.json", {"iteration": iteration, "sets": {"heldout": results}})
+    with run.served():
+        page = open_page()
+        expect(page, "#question", "0.25 → 0.75")
+        assert page.locator("#pair h3").all_inner_texts()[2] == "After iteration 4: • scored, reward 0.75"
+        expect(page, "#samples-of", "iteration 4")
+        assert page.locator("#verdicts label:visible").all_inner_texts() == ["all", "not judged"]
+        page.get_by_label("Order").select_option(label="highest reward first")
+        run.write_samples(5, [sample(40)])
+        expect(page, "#samples-of", "iteration 5 is available too")
+        assert page.locator("#list .muted").all_inner_texts() == ["reward 0.93", "reward 0.5", "reward 0.3"]
+
+
+def test_a_collapse_is_no_success_and_nothing_of_it_is_left_after_going_back(run: Run, open_page: Open) -> None:
+    run.append(0, 1)
+    with (run.folder / "metrics.jsonl").open("a") as file:
+        for at in (2, 3, 4):
+            ruined = {"reward_mean": 0.0, "reward_std": 0.0, "accept_rate": 0.0}
+            ruined["eval"] = {"heldout": metrics_line(0)["eval"]["heldout"] | {"accuracy": 0.0, "reward_mean": 0.0}}
+            file.write(json.dumps(metrics_line(at) | ruined) + "\n")
+    run.write_samples(4, [sample(1), sample(2)])
+    (run.folder / "checkpoints/iteration-000004").mkdir(parents=True)
+    ended = {"iteration": 4, "findings": [{"reason": "Collapsed", "summary": "s", "evidence": "e", "advice": "a"}]}
+    with run.served(), Learner(run) as learner:
+        learner.say("Succeeded", model={"iteration": 1}, **ended)
+        page = open_page(may_fail=True)
+        expect(page, "#stage-help", "the last good model is checkpoints/iteration-000001/model")
+        assert (page.inner_text("#phase"), page.inner_text("#stage")) == ("Collapsed", "Stopped: the model collapsed")
+        learner.say("Succeeded", hasNoGoodModel=True, **ended)
+        expect(page, "#phase", "Failed")
+        expect(page, "#findings", "the model has collapsed")
+        page.locator("#list [role=option]").first.click()
+
+        asked = Rewind(id="again", iteration=0).added_to(load_job(run.folder / "job.yaml"))
+        run.put("pending_job.yaml", asked.model_dump(mode="json", exclude_none=True))
+        run.set_status("Starting")
+        expect(page, "#stage", "Restarting from the beginning")
+        assert [page.is_visible(part) for part in ("#findings", "#samples", "#reward-chart")] == [False] * 3
+
+        (run.folder / "metrics.jsonl").unlink()
+        run.fill(4)
+        learner.say(iteration=4)
+        run.set_status("Running")
+        expect(page, "#samples-of", "12 selected samples of iteration 4.")
 
 
 def test_progress_from_before_an_allocator_restart_is_marked_as_stale(run: Run, open_page: Open) -> None:

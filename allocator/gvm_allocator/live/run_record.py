@@ -7,17 +7,18 @@ other versions may lack some of the files.
 import json
 import threading
 from bisect import bisect_right
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from gvm_allocator.live.kept_file import KeptFile, version_of
-from gvm_allocator.live.metrics_file import MetricsFile, thin_out
+from gvm_allocator.live.metrics_file import Line, MetricsFile, thin_out
 from gvm_allocator.live.plan_points import view_plan
-from gvm_allocator.live.run_phase import RunPhase, run_phase
+from gvm_allocator.live.run_phase import RunPhase, is_starting, run_phase
 from gvm_allocator.live.views import EvaluationsView, RunFacts, RunView, SamplesView, SetView
 from gvm_api.finite_json import read_object
 from gvm_api.job_file.small_data import fitted
+from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_runs.directory import RunDirectory
@@ -25,6 +26,7 @@ from gvm_runs.display.before_and_after import BeforeAndAfter, before_and_after
 from gvm_runs.display.decisions import decision_text
 from gvm_runs.display.traits import policy_traits
 from gvm_runs.figures.evaluations import superseded
+from gvm_runs.figures.histogram import Bars
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.time_left import seconds_left
 from gvm_runs.figures.variance import RECENT_ITERATIONS, variance_verdict
@@ -45,10 +47,13 @@ class RunRecord:
         self._lock = threading.Lock()
         self._metrics = MetricsFile(self._directory.metrics)
         self._job_file = KeptFile(lambda _: self._directory.read_job())
+        self._pending_file = KeptFile(lambda _: load_job(self._directory.pending_job, is_recorded=True))
         self._status_file = KeptFile(lambda content: JobStatus.model_validate_json(content, extra="ignore"))
         self._plan_file = KeptFile(_read_plan)
         self._samples_file = KeptFile(_read_samples)
         self._plans: tuple[int, list[int]] = (0, [])
+        self._until: int | None = None
+        """While a learner restarts, the last iteration that it will keep. Nothing later is shown."""
 
     @property
     def job(self) -> str | None:
@@ -79,6 +84,7 @@ class RunRecord:
             samples_per_prompt=allocation.samples_per_prompt,
             prompts_per_iteration=algorithm.prompts_per_iteration,
             max_iterations=algorithm.max_iterations,
+            run=run_arguments(job, self._directory),
             evaluation_sets=tuple(dataset.name for dataset in job.spec.evaluation.datasets),
         )
 
@@ -90,23 +96,25 @@ class RunRecord:
         job = self._read_job_file()
         with self._lock:
             self._metrics.refresh()
-            is_whole = after < 0 or revision not in ("", self._metrics.revision)
-            lines, relevant = self._metrics.lines, self._metrics.relevant
+            phase = self._follow_phase(view, job)
+            is_whole = after < 0 or revision not in ("", self._revision)
+            lines = self._lines
+            relevant = [line for line in self._metrics.relevant if lines and line.iteration <= lines[-1].iteration]
             first = 0 if is_whole else bisect_right(lines, after, key=lambda line: line.iteration)
             recent = max(first, len(lines) - RECENT_ITERATIONS)
             shown = [*thin_out(lines[first:recent], MOST_LINES - RECENT_ITERATIONS), *lines[recent:]]
             ratio = lines[-1].derived.variance_ratios["realised"] if lines else None
-            decisions = (self._metrics.newest and self._metrics.newest.decisions) or {}
+            decisions = (relevant[-1].decisions if relevant else None) or {}
             update = {
-                "phase": self._phase(view, job),
+                "phase": phase,
                 "lines": tuple(json.loads(line.text) for line in shown),
                 "derived": tuple(line.derived for line in shown),
                 "is_whole": is_whole,
-                "revision": self._metrics.revision,
+                "revision": self._revision,
                 "num_recorded": len(lines),
                 "num_unreadable": self._metrics.num_unreadable,
                 "plan_version": version_of(self._newest_plan()),
-                "samples_version": version_of(self._directory.latest_samples),
+                "samples_version": version_of(self._samples_path(None)),
                 "evaluations_version": self._evaluations_version(),
                 "variance_text": "" if ratio is None else variance_verdict(ratio),
                 "decision_texts": tuple(decision_text(name, decision) for name, decision in decisions.items()),
@@ -117,24 +125,39 @@ class RunRecord:
                 update["seconds_left"] = seconds_left(job.spec, relevant, view.server_seconds)
         return view.model_copy(update=update)
 
-    def _phase(self, view: RunView, job: GVMTrainingJob | None) -> RunPhase:
+    def _follow_phase(self, view: RunView, job: GVMTrainingJob | None) -> RunPhase:
+        """The run's phase. Sets `_until`, because a learner only removes records some time after it has started."""
         directory, newest = self._directory, self._metrics.newest
         # A directory that was copied to a cluster still has the status with which `gvm run` left it.
         status = self._status_file.content(directory.status) if directory.processes.exists() else None
-
-        def find_checkpoint() -> int | None:
-            rewind = None if job is None else due_rewind(job, directory)
-            return rewind.iteration if rewind else max(directory.find_checkpoints(), default=None)
-
-        iteration = newest.iteration if newest else 0
+        checkpoint = self._until = None
+        if is_starting(view.progress, status):
+            asked = self._pending_file.content(directory.pending_job) or job
+            rewind = None if asked is None else due_rewind(asked, directory)
+            checkpoint = rewind.iteration if rewind else max(directory.find_checkpoints(), default=None)
+            if status is not None or view.progress_age_seconds is not None:  # otherwise no learner may be coming
+                self._until = checkpoint or 0
         return run_phase(
             view.progress,
             view.progress_age_seconds,
             status,
-            iteration=iteration,
-            find_checkpoint=find_checkpoint,
-            run="RUN" if job is None else run_arguments(job, directory),
+            iteration=newest.iteration if newest else 0,
+            checkpoint=checkpoint,
+            run=view.facts.run,
         )
+
+    @property
+    def _lines(self) -> Sequence[Line]:
+        lines = self._metrics.lines
+        return lines if self._until is None else [line for line in lines if line.iteration <= self._until]
+
+    @property
+    def _revision(self) -> str:
+        return self._metrics.revision + ("" if self._until is None else f"-{self._until}")
+
+    def _samples_path(self, iteration: int | None) -> Path:
+        iteration = iteration or self._until
+        return self._directory.latest_samples if iteration is None else self._directory.preview_file(iteration)
 
     def plan(self) -> tuple[str, bytes] | None:
         """Version and JSON (a PlanView) of the newest plan, or None if there is no readable one."""
@@ -145,15 +168,17 @@ class RunRecord:
 
     def samples(self, iteration: int | None = None) -> tuple[str, bytes] | None:
         """Version and JSON (a SamplesView) of an iteration's or the latest samples. None if none can be read."""
-        path = self._directory.latest_samples if iteration is None else self._directory.preview_file(iteration)
         with self._lock:
+            if self._until is not None and (iteration or 0) > self._until:
+                return None
+            path = self._samples_path(iteration)
             return _with_version(path, self._samples_file.content(path))
 
     def evaluations(self) -> tuple[str, bytes] | None:
         """Version and JSON (an EvaluationsView) of the first and the last evaluation, or None if there was none."""
         with self._lock:
             self._metrics.refresh()
-            version, lines = self._evaluations_version(), [line for line in self._metrics.lines if line.is_evaluated]
+            version, lines = self._evaluations_version(), [line for line in self._lines if line.is_evaluated]
         if version is None:
             return None
         records = [line.record() for line in lines]
@@ -169,8 +194,8 @@ class RunRecord:
 
     def _evaluations_version(self) -> str | None:
         """A value that changes with every evaluation. Its files are written before its line, so they exist by then."""
-        last = next((line for line in reversed(self._metrics.lines) if line.is_evaluated), None)
-        return None if last is None else f"{self._metrics.revision}-{last.iteration}"
+        last = next((line for line in reversed(self._lines) if line.is_evaluated), None)
+        return None if last is None else f"{self._revision}-{last.iteration}"
 
     def _read_job_file(self) -> GVMTrainingJob | None:
         with self._lock:
@@ -183,7 +208,8 @@ class RunRecord:
         if changed != self._plans[0]:
             self._plans = changed, list(self._directory.find_plans())
         done = self._metrics.lines[-1].iteration if self._metrics.lines else 0
-        newest = max((iteration for iteration in self._plans[1] if iteration <= done + 1), default=0)
+        last = done + 1 if self._until is None else self._until
+        newest = max((iteration for iteration in self._plans[1] if iteration <= last), default=0)
         return self._directory.plan_file(newest)
 
 
@@ -203,7 +229,9 @@ def _read_samples(content: bytes) -> bytes:
         raise ValueError("samples or iteration: is missing in the latest samples")
     cut = tuple(_truncate_texts(sample) for sample in samples[:_MOST_SAMPLES] if isinstance(sample, Mapping))
     of_all = {key: preview[key] for key in ("num_samples", "reward_histogram") if key in preview}
-    return SamplesView(iteration=iteration, samples=cut, **of_all).model_dump_json().encode()
+    view = SamplesView(iteration=iteration, samples=cut, **of_all)
+    bars = Bars.of(name for name, _ in view.reward_histogram) if view.reward_histogram else None
+    return view.model_copy(update={"reward_bars": bars}).model_dump_json().encode()
 
 
 def _set_view(comparison: BeforeAndAfter) -> SetView:

@@ -133,7 +133,7 @@ class _Reader:
             facts=self._facts(job, is_here=is_here),
             progress=progress,
             progress_age_seconds=age,
-            phase=run_phase(progress, age, None, iteration=0, find_checkpoint=lambda: None, run=job),
+            phase=run_phase(progress, age, None, iteration=0, checkpoint=None, run=job),
             server_seconds=time.time(),
         )
         return self._record.completed(view, after=after, revision=revision) if self._record and is_here else view

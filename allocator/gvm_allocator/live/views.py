@@ -9,7 +9,7 @@ from gvm_api.base import Contract, Count
 from gvm_api.progress import Progress
 from gvm_runs.display.traits import Trait
 from gvm_runs.figures.derived import Derived
-from gvm_runs.figures.histogram import SizeBin
+from gvm_runs.figures.histogram import Bars, SizeBin
 
 
 class JobList(Contract):
@@ -36,6 +36,9 @@ class RunFacts(Contract):
     samples_per_prompt: float | None = None
     prompts_per_iteration: int | None = None
     max_iterations: int | None = None
+    run: str = "RUN"
+    """The arguments that name the run in a command."""
+
     evaluation_sets: tuple[str, ...] = ()
     """In the order of the job. The first one's accuracy is the job's accuracy."""
 
@@ -146,6 +149,9 @@ class SamplesView(Contract):
 
     reward_histogram: tuple[tuple[str, Count], ...] = Field(default=(), exclude_if=lambda bins: not bins)
     """How many of all samples got each reward, or one in each range."""
+
+    reward_bars: Bars | None = Field(default=None, exclude_if=lambda bars: bars is None)
+    """Where to draw them."""
 
 
 class SetView(Contract):

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import PurePath
 
 from gvm_api.job_file import changes
 from gvm_api.job_file.copies import salt_of
@@ -18,7 +19,7 @@ _SEED = "algorithm.seed"
 _ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.", "algorithm.baseline")
 """How the budget is spent. The number of prompts that share it, replay and the baseline are part of that."""
 _SCORING = ("reward.", "evaluation.datasets")
-_MOST_NAMED, _LONGEST_VALUE = 3, 32
+_MOST_NAMED, _LONGEST_NAME, _LONGEST_VALUE = 3, 56, 32
 
 
 def training(run: Run) -> Settings:
@@ -96,10 +97,20 @@ def names(variants: Sequence[Settings]) -> list[str]:
     labels = []
     for settings in variants:
         peers = [peer for peer in variants if peer[POLICY] == settings[POLICY]]
-        keys = _worth_naming(peers)
-        parts = [f"{_short(key, keys)}={value_text(settings.get(key))}" for key in keys]
+        parts = _parts(settings, _worth_naming(peers), peers)
         labels.append(" ".join(parts if parts and has_one_policy else [str(settings[POLICY]), *parts]))
     return list(_unique(labels))
+
+
+def _parts(settings: Settings, keys: Sequence[str], peers: Sequence[Settings]) -> list[str]:
+    return [f"{_short(key, keys)}={_short_value(settings.get(key), [peer.get(key) for peer in peers])}" for key in keys]
+
+
+def _short_value(value: object, values: Sequence[object]) -> str:
+    """Of a path only the last part, if that tells it from the other `values`."""
+    is_enough = len({PurePath(str(each)).name for each in values}) == len(set(map(str, values)))
+    is_path = isinstance(value, str) and "://" not in value
+    return value_text(PurePath(str(value)).name or value if is_path and is_enough else value)
 
 
 def _unique(labels: Iterable[str]) -> Iterator[str]:
@@ -111,9 +122,10 @@ def _unique(labels: Iterable[str]) -> Iterator[str]:
 
 
 def _worth_naming(variants: Sequence[Settings]) -> list[str]:
-    """All paths that differ, or if they are many, enough of them to tell the settings apart."""
+    """All paths that differ, or if they are many or long, enough of them to tell the settings apart."""
     keys = differing(variants)
-    if len(keys) <= _MOST_NAMED:
+    is_short = all(len(" ".join(_parts(settings, keys, variants))) <= _LONGEST_NAME for settings in variants)
+    if len(keys) <= _MOST_NAMED and is_short:
         return keys
 
     def num_distinct(chosen: Sequence[str]) -> int:

@@ -49,7 +49,7 @@ METHOD = (
 def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
     """Remarks on how reliable the comparison is. Generated tokens get one if they differ by more than the tolerance."""
     few = [group.label for group in groups if len(group.runs) < FEWEST_SEEDS]
-    notes = [f"Fewer than three seeds for {', '.join(few)}: a difference may be chance."] if few else []
+    notes = [f"Fewer than three seeds for {', '.join(few)}, so the effect of the seed is not known."] if few else []
     excess = token_excess(groups)
     if excess > token_tolerance:
         spent = ", ".join(f"{group.label} {mean:,.0f}" for group, mean in zip(groups, token_means(groups), strict=True))
@@ -114,7 +114,7 @@ def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]
 def _incomplete_remark(run: Run) -> str:
     """A remark if the run is incomplete, otherwise empty."""
     place = f"iteration {run.lines[-1].iteration} of {run.job.spec.algorithm.max_iterations}"
-    if run.is_whole or (run.status is not None and run.status.phase == "Succeeded"):
+    if run.is_whole or (run.status is not None and run.status.has_finished):
         return ""
     if run.status is None:
         return f"{run.directory} is recorded up to {place}; whether it is still running is unknown."
@@ -148,7 +148,8 @@ def result_table(comparison: Comparison) -> Table:
             *(_mean(result, metric) for metric in (*others, comparison.metric)),
             "baseline"
             if result.difference is None
-            else _mark(comparison.is_difference_interpolated(result)) + _difference(result.difference, form),
+            else ("about " if comparison.is_difference_interpolated(result) else "")
+            + _difference(result.difference, form),
             _format_cost_to_reach(comparison, result.cost_to_best),
             _ratio(result),
         )
@@ -187,7 +188,7 @@ def caption(comparison: Comparison) -> str:
     unit, form = comparison.cost.unit, comparison.form
     return (
         f"{form.name.capitalize()} on {comparison.evaluation_set}. "
-        "~ marks what is interpolated between two evaluations, not measured. "
+        "~ or “about” marks what is interpolated between two evaluations, not measured. "
         f"{unit.capitalize()} to a score and their ratio always are. ± and intervals: 95%, Student's t over seeds. "
         "Without one, brackets list the seeds' values. "
         f"{form.value(comparison.best)} is {comparison.baseline}'s best mean {comparison.metric} "

@@ -48,7 +48,7 @@ def _without_interval(comparison: Comparison, result: Result) -> str:
     assert result.ratio is not None
     form, num_seeds = comparison.form, result.ratio.num_seeds
     if num_seeds == 1:
-        return ", but one seed has no spread: this may be chance. Use at least three seeds for each."
+        return ", but one seed does not show how much that varies. Use at least three seeds for each."
     if result.num_pairs:
         values = f"pairs of seeds: {listed(result.difference, form, '+')}"
     else:
@@ -56,7 +56,7 @@ def _without_interval(comparison: Comparison, result: Result) -> str:
         scores = {row.label: row.accuracy if comparison.metric == "accuracy" else row.reward for row in sides}
         values = "; ".join(f"{label}: {listed(score, form)}" for label, score in scores.items() if score)
     if num_seeds < FEWEST_SEEDS:
-        return f" ({values}), but two seeds give no interval: this may be chance. Use at least three seeds for each."
+        return f" ({values}), but two seeds give no interval. Use at least three seeds for each."
     return f" ({values}). These seeds vary too much or too little for an interval, so use more of them."
 
 
@@ -99,7 +99,9 @@ def _about_cost(comparison: Comparison, result: Result, ratio: Ratio) -> str:
 
 
 def times(ratio: float) -> str:
-    """A ratio in words: 2.0 times fewer, 1.3 times more."""
+    """A ratio in words: 2.0 times fewer, 1.3 times more, about as many."""
+    if round(max(ratio, 1 / ratio), 2) == 1:
+        return "about as many"
     return f"{ratio:.2f} times fewer" if ratio >= 1 else f"{1 / ratio:.2f} times more"
 
 

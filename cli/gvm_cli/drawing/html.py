@@ -48,6 +48,7 @@ th, td {{ padding: .3rem 1.25rem .3rem 0; text-align: left; border-bottom: 1px s
 thead th {{ color: var(--muted); font-size: .85rem; font-weight: normal; vertical-align: bottom; white-space: normal;
   overflow-wrap: normal; }}
 tbody th {{ font-weight: 600; }}
+.numbers tbody th {{ white-space: normal; overflow-wrap: anywhere; min-width: 9rem; }}
 pre {{ overflow-x: auto; margin: .5rem 0; padding: .75rem; background: var(--card); border-radius: .5rem;
   font-size: .8rem; line-height: 1.45; }}
 dt {{ font-weight: 600; margin-top: .6rem; }}

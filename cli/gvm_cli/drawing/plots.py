@@ -7,6 +7,7 @@ reader's light or dark mode.
 
 import io
 import re
+import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -111,8 +112,18 @@ def new_figure(*, x: str = "", y: str, columns: int = 1, size: Size = "normal") 
 def add_legend(axes: Axes) -> None:
     """A legend above the plot, so that it never covers a curve."""
     with mpl.rc_context(_STYLE):
-        num_columns = _legend_columns(axes.get_legend_handles_labels()[1], _width(axes))
-        axes.legend(loc="lower left", bbox_to_anchor=(-0.1, 1), ncols=num_columns, columnspacing=1.2, borderaxespad=0.3)
+        handles, labels = axes.get_legend_handles_labels()
+        room = int((_width(axes) - _HANDLE_INCHES) / _CHARACTER_INCHES)  # a wider legend would squeeze the plot
+        num_columns, labels = _legend_columns(labels, _width(axes)), [textwrap.fill(label, room) for label in labels]
+        axes.legend(
+            handles,
+            labels,
+            loc="lower left",
+            bbox_to_anchor=(-0.1, 1),
+            ncols=num_columns,
+            columnspacing=1.2,
+            borderaxespad=0.3,
+        )
 
 
 def _width(axes: Axes) -> float:

@@ -91,12 +91,12 @@ class JobFiles:
 
     @cached_property
     def status(self) -> JobStatus:
-        """The status at the beginning of the block. A deleted job has succeeded if it left its final model."""
+        """The status at the beginning of the block. A deleted job has finished if it left its final model."""
         if not self.is_deleted:
             return self._status
         with self.models() as models:
             if models is not None and models.has_finished:
-                return JobStatus(phase="Succeeded")
+                return models.described_in(JobStatus(phase="Succeeded"))
         return JobStatus(phase="Suspended", message="the job was deleted before it had succeeded")
 
     @property

@@ -14,6 +14,7 @@ from gvm_runs.display.charts import ACCURACY, CHARTS, HELD_OUT_REWARD, REWARDS
 from gvm_runs.display.curves import ChartData, Curve
 from gvm_runs.display.series import Chart, Section
 from gvm_runs.display.traits import policy_traits
+from gvm_runs.figures.histogram import Bars
 
 
 def section_plots(run: Run, data: ChartData, section: Section) -> list[Plot]:
@@ -36,9 +37,9 @@ def reward_plot(histogram: Sequence[tuple[str, int]], iteration: int) -> list[Pl
     """The `reward_histogram` of an iteration."""
     figure, (axes,) = new_figure(x=REWARDS.x, y=REWARDS.y, size="small")
     labels, counts = zip(*histogram, strict=True)
-    axes.bar(labels, counts, color=SERIES[0])
+    bars = Bars.of(labels)
+    axes.bar(bars.centres, counts, width=0.9 * bars.width, color=SERIES[0])
     axes.yaxis.set_major_locator(whole_numbers())
-    axes.tick_params(axis="x", labelrotation=90 if len(labels) > 5 else 0)
     return finish_plots(("reward_histogram", f"{REWARDS.title}, iteration {iteration:,}", REWARDS.caption, figure))
 
 

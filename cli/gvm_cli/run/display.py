@@ -101,8 +101,8 @@ class Display:
     def show(self, status: JobStatus, progress: LearnerProgress | None) -> None:
         """Print new iterations and messages, and the progress of the current stage."""
         self._print_new_lines(status.progress.max_iterations)
-        # The message of a run that succeeded follows the final table.
-        is_final = status.phase == "Succeeded" or (progress is not None and progress.has_stopped_early)
+        # The message of a finished run follows the final table.
+        is_final = status.has_finished or (progress is not None and progress.has_stopped_early)
         if status.message and status.message != self._message:
             self._message = status.message
             news = self._without_printed(status.message)

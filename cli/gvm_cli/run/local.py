@@ -140,6 +140,7 @@ class LocalRun:
             phase="Starting",
             start_time=before.start_time or _now(),
             completion_time=None,
+            conditions=(),
             progress=before.progress.updated(max_iterations=self.job.spec.algorithm.max_iterations),
             message=warning,
         )
@@ -164,7 +165,7 @@ class LocalRun:
         except (RunFailedError, InvalidJobError) as error:
             self._update_status(phase="Failed", completion_time=_now(), message=str(error).splitlines()[0])
             is_refused = isinstance(error, InvalidJobError) and self._files.job.read_bytes() == recorded_job
-            if is_refused and (before.phase == "Succeeded" or self._files.pending_job.exists()):  # it is as it was
+            if is_refused and (before.has_finished or self._files.pending_job.exists()):  # it is as it was
                 self._update_status(**dict(before))
             raise
         except KeyboardInterrupt, SystemExit, BrokenPipeError:  # the last if the reader of our output has ended
@@ -280,7 +281,8 @@ class LocalRun:
         processes.stop(self._learners())
         self._free_receivers()
         self._await_gang()
-        message = f"{reason}; the learner restarts from its last checkpoint in {self._gang.note_end():.0f} s"
+        self._gang.note_end()
+        message = f"{reason}; the learner restarts from its last checkpoint"
         self._update_status(phase="Starting", restarts=self._status.restarts + 1, message=message)
         self.on_poll(self._status, None)  # now, because the next poll may report a server that ended as well
 

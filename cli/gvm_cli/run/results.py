@@ -130,7 +130,8 @@ def _training_rows(lines: Sequence[IterationRecord], *, has_one_reward: bool) ->
 
 def _time(lines: Sequence[IterationRecord]) -> list[str]:
     seconds = total(lines, lambda line: line.stage_seconds("total"))
-    return [f"{duration(seconds)} in iterations"] if seconds else []
+    in_all = f"{duration(lines[-1].elapsed_seconds)} in all, " if lines and lines[-1].elapsed_seconds else ""
+    return [f"{in_all}{duration(seconds)} in iterations"] if seconds else []
 
 
 def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:

@@ -17,7 +17,7 @@ from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.spec import KIND, GVMTrainingJob
-from gvm_api.status import TERMINAL, JobStatus
+from gvm_api.status import COLLAPSED, TERMINAL, JobStatus
 from gvm_cli.cluster_job import connection, create_job, no_such_job
 from gvm_cli.records.local_runs import changes
 from gvm_cli.run import going_back_in_cluster
@@ -31,7 +31,6 @@ from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
 from gvm_operator.decision import lost_fields
 from gvm_runs.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
 from gvm_runs.rewind import LEARNING_RATE, Rewind, rate_request
-from gvm_runs.verdicts.collapse import COLLAPSED
 
 _WAIT_SECONDS = 60.0
 _CLAIM = "PersistentVolumeClaim"
@@ -73,7 +72,7 @@ def resume(
     most, place = job.spec.algorithm.max_iterations, f"{name} -n {job.metadata.namespace}"
     ended = read_status(old)
     # A lower count may be old, if the operator could not read the learner's final report.
-    is_known = ended.phase == "Succeeded" and ended.progress.iteration == ended.progress.max_iterations
+    is_known = ended.has_finished and ended.progress.iteration == ended.progress.max_iterations
     start = f", after iteration {ended.progress.iteration}" if is_known else ", from its last checkpoint if it has one"
     if rewind is not None:
         start = f", after going back to iteration {rewind.iteration}"
@@ -172,7 +171,7 @@ def _obstacle(
         if 0 < last.iteration < rewind.iteration:
             return SpecError("--iteration", f"is {rewind.iteration}, but {name} has done {last.iteration}", "lower it")
         return length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint")
-    if status.phase != "Succeeded":
+    if not status.has_finished:
         return None
     if error := length_obstacle(job.spec, iteration=last.iteration, name=name):
         return error

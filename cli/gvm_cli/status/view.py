@@ -238,7 +238,7 @@ def _table(*columns: str) -> Table:
 
 
 def _phase(status: JobStatus) -> Text:
-    return Text(status.phase, style=_PHASE_STYLES.get(status.phase, "yellow"))
+    return Text(status.heading, style=_PHASE_STYLES.get(status.heading, "yellow"))
 
 
 def _iterations(status: JobStatus) -> str:

@@ -2,11 +2,15 @@
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
+from statistics import fmean
+from typing import Self
 
 from gvm_api.base import Contract, Count
 from gvm_api.wording import finite
 
 _MOST_BINS, _MOST_REWARD_BINS = 48, 12
+_TO = " to "
 
 
 class SizeBin(Contract):
@@ -15,6 +19,22 @@ class SizeBin(Contract):
     low: int
     high: int
     num_prompts: Count
+
+
+class Bars(Contract):
+    """The bars of a `reward_histogram` on an axis of rewards."""
+
+    centres: tuple[float, ...]
+    width: float
+
+    @classmethod
+    def of(cls, names: Iterable[str]) -> Self:
+        """The bars of these rewards or ranges, ascending. Those of rewards that nearly coincide overlap."""
+        ranges = [[float(end) for end in name.split(_TO)] for name in names]
+        centres = tuple(map(fmean, ranges))
+        span = ranges[-1][-1] - ranges[0][0] or 1.0
+        gap = min((after - before for before, after in pairwise(centres)), default=span)
+        return cls(centres=centres, width=min(max(gap, span / 100), span / _MOST_REWARD_BINS))
 
 
 def histogram(sizes: Sequence[int]) -> tuple[SizeBin, ...]:
@@ -47,4 +67,4 @@ def reward_histogram(rewards: Iterable[float | None]) -> list[tuple[str, int]]:
     bins = Counter(min(int((value - low) / width), _MOST_REWARD_BINS - 1) for value in values)
     edges = [low + at * width for at in range(_MOST_REWARD_BINS + 1)]
     digits = next(num for num in range(3, 18) if len({f"{edge:.{num}g}" for edge in edges}) == len(edges))
-    return [(f"{edges[at]:z.{digits}g} to {edges[at + 1]:z.{digits}g}", bins[at]) for at in range(_MOST_REWARD_BINS)]
+    return [(f"{edges[at]:z.{digits}g}{_TO}{edges[at + 1]:z.{digits}g}", bins[at]) for at in range(_MOST_REWARD_BINS)]

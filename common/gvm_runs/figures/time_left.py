@@ -8,9 +8,13 @@ from gvm_api.spec import JobSpec
 from gvm_api.wording import finite
 from gvm_runs.figures.variance import RECENT_ITERATIONS
 
+_SLACK_SECONDS = 10
+
 
 def seconds_left(spec: JobSpec, lines: Sequence[IterationRecord], now: float) -> float | None:
-    """The time from `now`, a Unix time, to the end of the run. None before the first iteration and after the last.
+    """The time from `now`, a Unix time, to the end of the run.
+
+    None before the first iteration, after the last, and while one takes twice as long as usual.
 
     Example:
         Iteration 1 of 30 has just taken 6 s, and an evaluation takes 15 s and is due every 5: 29 × 6 + 6 × 15 = 264 s.
@@ -22,8 +26,10 @@ def seconds_left(spec: JobSpec, lines: Sequence[IterationRecord], now: float) ->
     training = fmean(_seconds(line, "total") - _seconds(line, "evaluate") for line in timed)
     evaluation = next((_seconds(line, "evaluate") for line in reversed(lines) if line.eval), 0.0)
     num_evaluations = (last - 1) // every - done // every + 1  # the last iteration is always evaluated
-    spent = min(training, max(0.0, now - (lines[-1].time or now)))
-    return (last - done) * training + num_evaluations * evaluation - spent
+    spent = max(0.0, now - (lines[-1].time or now))
+    if spent > 2 * (training + evaluation * spec.evaluates_after(done + 1)) + _SLACK_SECONDS:
+        return None
+    return (last - done) * training + num_evaluations * evaluation - min(training, spent)
 
 
 def _seconds(line: IterationRecord, stage: str) -> float:

@@ -5,10 +5,11 @@ from collections.abc import Sequence
 from gvm_api.finding import RESUME, Finding
 from gvm_api.iteration import IterationRecord, RewardPart
 from gvm_api.spec import JobSpec
+from gvm_api.status import COLLAPSED
 from gvm_api.wording import percent
 from gvm_runs.verdicts.good_models import GoodModels
 
-COLLAPSED, REWARD_FALLING = "Collapsed", "RewardFalling"
+REWARD_FALLING = "RewardFalling"
 
 _EARLY = 5
 """A rate with which the model does not outlast this many iterations is far too high."""

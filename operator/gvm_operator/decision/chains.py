@@ -30,7 +30,7 @@ def ended_source(observed: Observed, source: str) -> tuple[str, str] | None:
     The final model and the iterations of a job without a good model can still be named.
     """
     for way, _, status in _existing_upstream(observed, source):
-        if status.phase == "Failed":
+        if status.phase == "Failed" and not status.has_finished:
             return way[-1], "has failed; this job goes on if that one is resumed and succeeds"
         waiter = observed.job if len(way) == 2 else observed.jobs[way[-2]]
         wants_best = any(model.job == way[-1] and model.checkpoint in (None, "best") for model in _models_of(waiter))

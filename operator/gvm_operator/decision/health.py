@@ -4,15 +4,13 @@ They follow kstatus, https://github.com/kubernetes-sigs/cli-utils/tree/master/pk
 """
 
 from gvm_api import names
-from gvm_api.status import TERMINAL, Condition, JobStatus
+from gvm_api.status import NO_GOOD_MODEL, TERMINAL, Condition, JobStatus
 from gvm_operator.decision import conditions, dead_ends, source_models
 from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.reasons import SILENT
 from gvm_operator.decision.verdicts import FINISHED, SERVERS_UNREACHABLE
-
-NO_GOOD_MODEL = "NoGoodModel"
 
 
 def with_health(observed: Observed, status: JobStatus, *, dead_end: Refusal | None = None) -> JobStatus:

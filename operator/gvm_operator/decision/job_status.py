@@ -6,7 +6,7 @@ from typing import Any
 from gvm_api import names
 from gvm_api.finding import with_warning
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
+from gvm_api.status import NO_GOOD_MODEL, TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import Images
@@ -182,22 +182,25 @@ def _after_stop(observed: Observed) -> JobStatus:
 def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:
     """The status of a finished job. `reason` is Complete, or the reason of the failure."""
     is_complete, attempt = reason == "Complete", observed.attempt
-    end = Verdict(
-        type=conditions.COMPLETE if is_complete else conditions.FAILED, status=True, reason=reason, message=message
-    )
     status, report = observed.status, observed.report_of(attempt)
+    progress = (reports.final_figures if is_complete else reports.figures)(status, report)
+    reason = NO_GOOD_MODEL if is_complete and progress.has_no_good_model else reason
+    has_succeeded = reason == "Complete"
+    end = Verdict(
+        type=conditions.COMPLETE if has_succeeded else conditions.FAILED, status=True, reason=reason, message=message
+    )
     last = reports.verdicts(status, report) if is_complete else []
     if is_complete and conditions.find(status.conditions, conditions.MIRRORED):  # it only succeeds after that
         last.append(reports.part(conditions.MIRRORED, ""))
     return _update_status(
         observed,
         [*not_running_verdicts("Finished"), *last, end],
-        phase="Succeeded" if is_complete else "Failed",
+        phase="Succeeded" if has_succeeded else "Failed",
         start_time=observed.status.start_time or stamp(observed.now),
         completion_time=stamp(observed.now),
         resumes_from=None,
         message=message,
-        progress=(reports.final_figures if is_complete else reports.figures)(status, report),
+        progress=progress,
         **history(observed, attempt),
     )
 

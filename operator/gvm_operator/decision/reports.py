@@ -6,11 +6,10 @@ from typing import Any
 from gvm_api.finding import NO_FINDINGS
 from gvm_api.load import one_line
 from gvm_api.progress import Progress
-from gvm_api.status import JobProgress, JobStatus
+from gvm_api.status import COLLAPSED, JobProgress, JobStatus
 from gvm_api.wording import counted, percent
 from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict
-from gvm_runs.verdicts.collapse import COLLAPSED
 from gvm_runs.verdicts.early_stop import good_model_text
 
 _MANY_UNJUDGED = 0.05
@@ -87,7 +86,7 @@ def _collapse_note(progress: JobProgress, report: Progress | None) -> str:
     """After a collapse, the newest scores are not those of the model that is handed out."""
     has_collapsed = report is not None and any(finding.reason == COLLAPSED for finding in report.findings)
     if progress.has_no_good_model:
-        why = "it has collapsed" if has_collapsed else "training has made the model worse"
+        why = "it has collapsed" if has_collapsed else "training has made the model worse, or has taught it nothing"
         return f"; {good_model_text(None, why)}"
     if progress.model is None or not (has_collapsed or progress.model.iteration == 0):
         return ""

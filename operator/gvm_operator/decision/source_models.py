@@ -160,7 +160,7 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdi
         message = f"{field}: the jobs {' → '.join(cycle)} wait for each other, so none can start; change one path"
         return _verdict(SOURCE_UNUSABLE, message, is_trouble=True)
     status = read_status(manifest)
-    if status.phase != "Succeeded":
+    if not status.has_finished:
         is_stalled = conditions.is_true(status.conditions, conditions.STALLED)
         state = f"{status.phase}: {status.message}" if is_stalled else status.phase
         return _verdict(WAITING, f"{field}: waiting for job {name} to succeed; it is {state}")

@@ -8,14 +8,13 @@ from pydantic import ValidationError
 
 from gvm_api import names
 from gvm_api.spec.pods import ResourcesSpec
-from gvm_api.status import TERMINAL, JobStatus, Phase
+from gvm_api.status import COLLAPSED, TERMINAL, JobStatus, Phase
 from gvm_metrics.operator import OPERATOR
 from gvm_metrics.registry import Registry
 from gvm_operator.decision import conditions
 from gvm_operator.decision.observed import Manifest, time_of
 from gvm_operator.decision.reasons import SILENT
 from gvm_operator.runtime.cache import JobKey
-from gvm_runs.verdicts.collapse import COLLAPSED
 
 _PHASES: tuple[str, ...] = get_args(Phase)
 _WAITING = ("Pending", "Starting")

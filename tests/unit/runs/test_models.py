@@ -66,7 +66,8 @@ def test_a_run_that_is_clearly_worse_than_its_start_has_no_model_for_any_command
         job.download(tmp_path / "copy")
     with pytest.raises(gvm_client.JobError, match=cause):
         job.wait()
-    assert (job.status().progress.has_no_good_model, models.choose("final").iteration) == (True, 2)
+    assert (job.status().phase, job.status().has_ended_without_model) == ("Failed", True)
+    assert models.choose("final").iteration == 2
 
 
 @pytest.mark.parametrize(("accuracies", "best"), [([0.66, 0.55, 0.54], 0), ([0.66, 0.64, 0.62], 1)])

@@ -140,6 +140,11 @@ class Records:
             if iteration > after_iteration:
                 with writing(path):
                     path.unlink(missing_ok=True)
+        if (preview := run.preview_file(after_iteration)).exists():
+            replace_text(self.latest, preview.read_text())
+        elif run.previews.exists():  # otherwise it is all that the run has
+            with writing(self.latest):
+                self.latest.unlink(missing_ok=True)
 
     def newest(self, num_iterations: int) -> list[IterationRecord]:
         """The records of the newest iterations, in their order."""

@@ -11,12 +11,8 @@ class Chart {
     const { on_page: id, title, caption } = definition;
     this.plot = make("div", { class: "plot", id: `${id}-plot`, role: "img" });
     this.table = make("div", { id: `${id}-table`, hidden: true });
-    this.toggle = make("button", {
-      type: "button",
-      class: "quiet",
-      "aria-pressed": "false",
-      "aria-controls": `${id}-table`,
-    });
+    this.isTable = false;
+    this.toggle = make("button", { type: "button", class: "quiet", "aria-controls": `${id}-table` });
     this.toggle.append("Show as table", make("span", { class: "unseen" }, `: ${title}`));
     this.toggle.addEventListener("click", () => this.turn());
     this.remark = make("span", {});
@@ -32,12 +28,9 @@ class Chart {
     new ResizeObserver(() => this.fit()).observe(this.plot);
   }
 
-  get isTable() {
-    return this.toggle.getAttribute("aria-pressed") === "true";
-  }
-
   turn() {
-    this.toggle.setAttribute("aria-pressed", String(!this.isTable));
+    this.isTable = !this.isTable;
+    this.toggle.firstChild.textContent = this.isTable ? "Show as plot" : "Show as table";
     this.draw();
   }
 
@@ -102,17 +95,26 @@ function summaryOf(content) {
 
 /** The same data in rows: one a place on the x axis, or one a point. */
 function tableOf(content) {
-  const [writeX, writeY] = [WRITE[content.x.kind], WRITE[content.y.kind]];
+  const [writeX, writeY] = [WRITE[content.x.kind], content.y.isScore ? score : WRITE[content.y.kind]];
   if (content.form === "points") {
     const { x, y, shade, labels } = content.traces[0];
     const rows = y.map((size, at) => [labels[at], writeX(x[at]), writeY(size), short(shade[at])]);
     return { head: ["prompt", "estimated share of high rewards", "samples", "gradient norm"], rows: rows.reverse() };
   }
   const places = [...new Set(content.traces.flatMap((trace) => trace.x))].sort((a, b) => a - b);
-  const byPlace = content.traces.map((trace) => new Map(trace.x.map((place, at) => [place, trace.y[at]])));
-  const nameOf =
-    content.form === "bars" ? new Map(content.traces[0].x.map((x, at) => [x, content.traces[0].names[at]])) : null;
-  const names = content.traces.map((trace) => (content.traces.length > 1 ? trace.name : content.y.title));
-  const rows = places.map((x) => [nameOf?.get(x) ?? writeX(x), ...byPlace.map((values) => writeY(values.get(x)))]);
-  return { head: [content.x.title, ...names], rows };
+  const column = (name, traces, field, write) => {
+    const values = new Map(traces.flatMap((trace) => trace.x.map((place, at) => [place, trace[field]?.[at]])));
+    return { name, cells: places.map((place) => write(values.get(place), place)) };
+  };
+  const interval = (ends) => (ends ? `${writeY(ends[0])} to ${writeY(ends[1])}` : DASH);
+  const { traces } = content;
+  const columns = [
+    column(content.x.title, traces, "names", (name, place) => name ?? writeX(place)),
+    ...(traces[0].iterations ? [column("iteration", traces, "iterations", count)] : []),
+    ...traces.flatMap((trace) => [
+      column(traces.length > 1 ? trace.name : content.y.title, [trace], "y", (value) => writeY(value)),
+      ...(trace.band?.some(Boolean) ? [column("95 % interval", [trace], "band", interval)] : []),
+    ]),
+  ];
+  return { head: columns.map(({ name }) => name), rows: places.map((_, at) => columns.map(({ cells }) => cells[at])) };
 }

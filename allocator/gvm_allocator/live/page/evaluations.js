@@ -19,7 +19,7 @@ class Evaluations {
         make(
           "option",
           { value: `${name} ${before.prompt_id}` },
-          `${verdictOf(before)[0]} → ${verdictOf(after)[0]}  ${sets.length > 1 ? `${name}: ` : ""}${before.prompt_id}`,
+          `${markOf(before)} → ${markOf(after)}  ${sets.length > 1 ? `${name}: ` : ""}${before.prompt_id}`,
         ),
       ),
     );
@@ -46,7 +46,11 @@ class Evaluations {
   }
 }
 
+const markOf = (sample) => (sample.outcome === "scored" ? short(sample.reward) : verdictOf(sample)[0]);
+
 function responseCard(sample, iteration, start) {
   const when = iteration ? `After iteration ${count(iteration)}` : start;
-  return make("article", { class: "card" }, make("h3", {}, `${when}: `, ...verdictParts(sample)), ...responseOf(sample));
+  const isGraded = isNumber(sample.reward) && (sample.outcome === "scored" || ![0, 1].includes(sample.reward));
+  const heading = make("h3", {}, `${when}: `, ...verdictParts(sample), isGraded ? `, reward ${short(sample.reward)}` : null);
+  return make("article", { class: "card" }, heading, ...responseOf(sample));
 }

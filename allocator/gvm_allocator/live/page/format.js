@@ -28,6 +28,9 @@ function fixed(value, digits) {
 const withMinus = (text) => text.replace("-", "−").replace("e-", "e−");
 const percent = (share, digits = 1) => (isNumber(share) ? `${withMinus(fixed(100 * share, digits))} %` : DASH);
 
+/** Three decimals, as in the terminal. */
+const score = (value) => (isNumber(value) ? withMinus(fixed(value, 3)) : DASH);
+
 const points = (change) => `${change < 0 ? "−" : "+"}${fixed(Math.abs(100 * change), 1)} points`;
 
 /** 45 s, 5 min 11 s, 2 h 4 min, 3 d 5 h. */
@@ -39,6 +42,9 @@ function duration(seconds) {
   if (whole < 86400) return `${Math.floor(whole / 3600)} h ${Math.floor((whole % 3600) / 60)} min`;
   return `${Math.floor(whole / 86400)} d ${Math.floor((whole % 86400) / 3600)} h`;
 }
+
+/** Text as one argument of a shell command. */
+const shellWord = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
 const words = (key) => key.replaceAll("_", " ");
 const clock = (date) => date.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });

@@ -68,8 +68,7 @@ const trainingNumber = (lines, name, read, more, write = short) => ({ name, valu
 
 const signed = (change) => points(change).replace(" points", "");
 
-/** The remark on a set's only score. */
-const whenMeasured = (line) => (line.iteration ? "measured once" : line.sft ? "after SFT" : "before training");
+const whenMeasured = (line) => (line.iteration ? `after iteration ${count(line.iteration)}` : line.sft ? "after SFT" : "before training");
 
 function accuracyNumber(state, name) {
   const lines = scored(state, name, "accuracy");
@@ -81,7 +80,7 @@ function accuracyNumber(state, name) {
     name: `Accuracy, ${name}`,
     value: percent(curve.at(-1)),
     more: interval && `95 % interval ${percent(interval[0])} to ${percent(interval[1])}`,
-    caveat: curve.length > 1 ? `from ${percent(curve[0])}${lines[0].sft ? " after SFT" : ""}${change ?? ""}` : whenMeasured(lines[0]),
+    caveat: whenMeasured(last(lines)) + (curve.length > 1 ? `, from ${percent(curve[0])}${lines[0].sft ? " after SFT" : ""}${change ?? ""}` : ""),
     limits: limitsOf(state, name),
     curve,
     isWide: true,
@@ -110,7 +109,7 @@ function rewardNumber(state, name) {
     name: `Mean reward${part ? ` (only ${part})` : ""}, ${name}`,
     value: short(mean),
     more: interval && `95 % interval ${short(interval[0])} to ${short(interval[1])}`,
-    caveat: scores.length > 1 ? `from ${short(scores[0].reward_mean)}${change ? `: ${change}` : ""}` : whenMeasured(lines[0]),
+    caveat: whenMeasured(last(lines)) + (scores.length > 1 ? `, from ${short(scores[0].reward_mean)}${change ? `: ${change}` : ""}` : ""),
     limits: hasAccuracy(state, name) ? [] : limitsOf(state, name),
     curve: scores.map(key("reward_mean")),
     isWide: true,

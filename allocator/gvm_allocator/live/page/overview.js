@@ -29,6 +29,13 @@ const lostPhase = ({ lines }) => ({
   message: `The last iteration seen was ${count(last(lines).iteration ?? 0)}. ${REPORT_HINT} If it is resumed, this page goes on.`,
 });
 
+/** A run that has stopped may have been resumed since, unseen by a tab in the background. */
+const lastSeen = ({ phase, answeredAt }) => ({
+  ...phase,
+  title: `${phase.title}, when last seen at ${clock(answeredAt)}`,
+  isPast: true,
+});
+
 /** Iterations that there are to be: the learner's word, or the job's. */
 const maxIterations = (state) => state.progress.maxIterations || state.facts.maxIterations || 0;
 
@@ -86,7 +93,7 @@ function showBars(state) {
 
 function timeText({ phase, secondsLeft, lines }) {
   const elapsed = last(lines).elapsed_seconds;
-  if (phase.name === "Succeeded" && isNumber(elapsed)) return `took ${duration(elapsed)}`;
+  if (["Succeeded", "Collapsed"].includes(phase.name) && isNumber(elapsed)) return `took ${duration(elapsed)}`;
   return phase.name === "Running" && isNumber(secondsLeft) ? `about ${duration(secondsLeft)} left` : "";
 }
 

@@ -31,7 +31,7 @@ const charts = [
   new Chart({ ...REWARDS, section: "convergence", read: rewardHistogram }),
   ...PLAN_CHARTS.map((chart) => new Chart({ ...chart, section: "allocation", read: PLAN_CONTENT[chart.on_page] })),
 ];
-const samples = new Samples((iteration) => askIfThere(`${runPath()}/samples?iteration=${iteration}`, state.token));
+const samples = new Samples((iteration) => askIfThere(`${runPath()}/samples?iteration=${iteration}`, state.token), () => state.facts.run);
 const evaluations = new Evaluations();
 const poll = new Poll(look, tellFailure);
 
@@ -61,6 +61,7 @@ async function look() {
   const hasNewEvaluations = view.evaluationsVersion !== state.evaluationsVersion;
   const compared = hasNewEvaluations && view.evaluationsVersion ? await askIfThere(`${here}/evaluations`, state.token) : null;
   if (job !== state.job) return 0; // another one was chosen meanwhile
+  if (view.revision !== state.revision) await samples.recheck();
   const hasNewLines = take(view);
   if (hasNewPlan) Object.assign(state, { plan, planVersion: view.planVersion });
   if (hasNewSamples) Object.assign(state, { samples: latest, samplesVersion: view.samplesVersion });
@@ -117,8 +118,9 @@ function tell(kind, text) {
 /** Say what went wrong; how long to wait, Infinity for until something is entered. */
 function tellFailure(error, wait) {
   if (state.phase && !isOver(state)) showOverview(Object.assign(state, { phase: lostPhase(state) }));
+  if (state.phase?.name === "Interrupted" && !state.phase.isPast) showOverview(Object.assign(state, { phase: lastSeen(state) }));
   if (error instanceof Refused && error.status === 401) {
-    return askForToken(state.token ? `The token was rejected: ${error.message}.` : "");
+    return askForToken(state.token ? "The token was rejected: it is not this job’s. Paste the whole address that gvm printed." : "");
   }
   if (error instanceof Refused && error.status === 404) {
     Object.assign(state, { job: "", revision: "", lines: [] });
@@ -138,7 +140,7 @@ const tellEnd = () => tell("ended", `The run has ${state.phase.name === "Succeed
 
 /** Keeps asking, because a resumed run answers at the same address. */
 function tellAway() {
-  if (isOver(state) && state.phase.name !== LOST) tellEnd();
+  if (isOver(state) && state.phase.name !== LOST && !state.phase.isPast) tellEnd();
   else tell("away", `No answer${state.answeredAt ? ` since ${clock(state.answeredAt)}` : ""}. This page keeps trying.`);
   return POLL_MS;
 }

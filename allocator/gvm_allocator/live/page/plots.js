@@ -207,7 +207,7 @@ function layoutOf(content, colours) {
   };
 }
 
-function axis({ title, kind, range, fromZero, isLog, isNarrow, step, names }, colours, more) {
+function axis({ title, kind, range, fromZero, isLog, isNarrow, step }, colours, more) {
   const digits = isNarrow ? [1, 2, 3, 4, 5, 6, 7, 8, 9] : [1, 2, 5];
   const ticks = isLog ? { type: "log", tickvals: roundValues(1e-6, 1e6, digits), tickformat: "~g" } : { nticks: 7 };
   return {
@@ -222,7 +222,6 @@ function axis({ title, kind, range, fromZero, isLog, isNarrow, step, names }, co
     rangemode: fromZero ? "tozero" : "normal",
     ...ticks,
     ...(step ? { dtick: step } : {}),
-    ...(names ? { tickvals: names.map((_, at) => at), ticktext: names.map(literal) } : {}),
     ...(range ? { range, autorange: false } : {}),
     ...more,
   };

@@ -11,9 +11,10 @@ const VERDICTS = {
 const verdictOf = (sample) => VERDICTS[sample.outcome] ?? ["?", String(sample.outcome ?? "not judged")];
 
 class Samples {
-  /** `load` gets the samples of an iteration, or null if the run has none. */
-  constructor(load) {
+  /** `load` gets the samples of an iteration, or null if the run has none. `runName` gets what names it in a command. */
+  constructor(load, runName) {
     this.load = load;
+    this.command = (iteration) => `gvm samples ${runName()} -i ${iteration}`;
     this.all = [];
     this.shown = [];
     this.chosen = 0;
@@ -25,10 +26,13 @@ class Samples {
       if (option) this.choose(Number(option.dataset.at));
     });
     // What somebody is reading or typing must not be replaced by the next iteration.
-    for (const [id, kind] of [["list", "click"], ["detail", "pointerdown"], ["search", "input"], ["iteration", "input"]])
+    for (const [id, kind] of [["list", "click"], ["detail", "pointerdown"], ["iteration", "input"]])
       byId(id).addEventListener(kind, () => this.keep());
-    byId("verdicts").addEventListener("change", () => this.filter());
-    byId("search").addEventListener("input", () => this.filter());
+    for (const id of ["verdicts", "order", "search"])
+      byId(id).addEventListener("input", () => {
+        this.keep();
+        this.filter();
+      });
     byId("hold").addEventListener("click", () => this.hold());
     byId("iteration").addEventListener("change", (event) => this.go(event.target));
   }
@@ -57,10 +61,23 @@ class Samples {
       const view = isNewest ? this.newest : await this.load(iteration);
       if (input.valueAsNumber !== iteration) return; // another one was entered meanwhile
       if (view) this.take(view);
-      else this.tell(` The page has none of iteration ${count(iteration)}; try gvm samples -i ${iteration}.`);
+      else this.stay(`The page has none of iteration ${count(iteration)}`, iteration);
     } catch (error) {
-      this.tell(` Iteration ${count(iteration)} could not be loaded: ${error.message}.`);
+      this.stay(error instanceof Away ? "The run does not answer" : `The run answers: ${error.message}`, iteration);
     }
+  }
+
+  stay(why, wanted) {
+    byId("iteration").value = this.view.iteration;
+    this.tell(` ${why}; try: ${this.command(wanted)}`);
+  }
+
+  /** Let go of held samples that the run no longer has, because it went back or restarted. */
+  async recheck() {
+    if (!this.isHeld || !this.view) return;
+    const held = this.view;
+    const present = await this.load(held.iteration);
+    if (this.isHeld && this.view === held && JSON.stringify(present) !== JSON.stringify(held)) this.hold();
   }
 
   /** New samples; they wait while the old ones are held. */
@@ -78,6 +95,9 @@ class Samples {
     this.view = view;
     byId("iteration").value = view.iteration;
     this.all = view.samples;
+    const hasOnlyRewards = this.all.some((sample) => sample.outcome === "scored");
+    for (const radio of document.querySelectorAll("#verdicts :is([value=accepted], [value=rejected])"))
+      radio.parentElement.hidden = hasOnlyRewards && !radio.checked;
     this.filter(before?.prompt_id);
     this.tell();
   }
@@ -90,10 +110,6 @@ class Samples {
     const { iteration, numSamples } = this.view;
     const which = numSamples ? `${count(this.all.length)} of the ${count(numSamples)}` : `${count(this.all.length)} selected`;
     say("samples-of", `${which} samples of iteration ${count(iteration)}.${trouble || newer}`);
-    say(
-      "none-found",
-      `None of the ${count(this.all.length)} samples on this page matches. To search all: gvm samples with -i ${iteration} --search TEXT`,
-    );
   }
 
   filter(promptId = this.shown[this.chosen]?.prompt_id) {
@@ -108,7 +124,11 @@ class Samples {
           .toLowerCase()
           .includes(text),
       );
-    this.shown = this.all.filter(fits);
+    const sign = Number(byId("order").value);
+    const rank = ({ reward }) => (sign && !isNumber(reward) ? Number.MAX_VALUE : sign * reward || 0);
+    this.shown = this.all.filter(fits).sort((one, other) => rank(one) - rank(other));
+    byId("search-all").hidden = !text || this.all.length === this.view.numSamples;
+    say("search-command", `${this.command(this.view.iteration)} --search=${shellWord(byId("search").value.trim())}`);
     this.list.replaceChildren(...this.shown.map((sample, at) => optionOf(sample, at)));
     this.list.hidden = !this.shown.length;
     byId("none-found").hidden = this.shown.length > 0;

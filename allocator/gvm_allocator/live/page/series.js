@@ -19,7 +19,7 @@ const BY = {
 const LOST = "Not connected";
 
 const last = (lines) => lines[lines.length - 1] ?? {};
-const isOver = (state) => ["Succeeded", "Failed", "Interrupted", LOST].includes(state.phase?.name);
+const isOver = (state) => ["Succeeded", "Collapsed", "Failed", "Interrupted", LOST].includes(state.phase?.name);
 const trained = (state) => state.lines.filter((line) => line.iteration > 0);
 const evaluated = (state) => state.lines.filter((line) => Object.keys(line.eval ?? {}).length);
 const key = (name) => (line) => line[name];
@@ -93,12 +93,12 @@ function sizeHistogram(chart, state) {
 function rewardHistogram(chart, { samples }) {
   const bins = samples?.rewardHistogram ?? [];
   if (!bins.length) return null;
-  const [x, names] = [bins.map((_, at) => at), bins.map(([name]) => name)];
+  const [{ centres: x, width }, names] = [samples.rewardBars, bins.map(([name]) => name)];
   return {
     form: "bars",
-    x: { title: chart.x, kind: "count", names },
+    x: { title: chart.x, kind: "number" },
     y: { title: chart.y, kind: "count", fromZero: true },
-    traces: [{ name: chart.y, colour: 0, x, y: bins.map(([, num]) => num), names, width: 1 }],
+    traces: [{ name: chart.y, colour: 0, x, y: bins.map(([, num]) => num), names, width }],
     summary: `${bins.map(([name, num]) => `${name}: ${counted(num, "response")}`).join("; ")}.`,
     remark: `Iteration ${count(samples.iteration)}.`,
   };
@@ -165,6 +165,7 @@ function seriesTraces(chart, series, lines, by) {
       name,
       series,
       x: shown.map(by.read),
+      iterations: by === BY.iteration ? undefined : shown.map(key("iteration")),
       y: shown.map((line) => values.get(line) ?? null),
       band: series.interval ? shown.map((line) => valueAt(line, series.interval, names)) : undefined,
     };
@@ -190,6 +191,7 @@ function stacked(traces, scale) {
 /** Axes on learning and health follow their values, so that changes can be seen. */
 function yAxis({ section, unit, scale }, traces) {
   const y = { title: unit, ...SCALES[scale], ...(["convergence", "health"].includes(section) && { fromZero: false }) };
+  y.isScore = section === "convergence" && y.kind === "number";
   if (!y.isLog) return y;
   const values = traces.flatMap((trace) => trace.y).filter((value) => value > 0);
   const title = traces.length === 1 ? `${traces[0].name} ${unit}` : unit;

@@ -60,6 +60,21 @@ def test_nothing_sticks_out_and_nothing_is_fetched(browser: Browser, file: Path,
     shown.close()
 
 
+def test_long_names_neither_squeeze_a_plot_nor_push_figures_out_of_view(browser: Browser, tmp_path: Path) -> None:
+    name = "dataset.path=…/data/grade-school/train.jsonl learningRate=0.0001 model.path=…/models/after-sft/final" * 2
+    figure, (axes,) = new_figure(x="iteration", y="share")
+    axes.plot([1, 2], [0.1, 0.2], label=name)
+    add_legend(axes)
+    drawn = finish_plots(("plot", "A plot", "", figure))
+    assert axes.get_position().width > 0.7
+    rows = [("group", "accuracy", "difference"), (name, "60.0% ± 5.0", "+10.0 points (+5.0 to +15.0)")]
+    (tmp_path / "page.html").write_text(page("Comparison", table(rows, kind="numbers"), plots(drawn)))
+    shown = browser.new_page(viewport={"width": 800, "height": 800})
+    shown.goto((tmp_path / "page.html").as_uri())
+    assert shown.locator(".scroll").evaluate("box => box.scrollWidth === box.clientWidth")
+    shown.close()
+
+
 @pytest.mark.parametrize(
     ("media", "scheme", "background", "ink"),
     [

@@ -392,13 +392,22 @@ def test_policies_in_a_sweep_are_compared_only_at_equal_settings_and_tokens(tmp_
         ({"allocation": {"samplesPerPrompt": 4}}, "samplesPerPrompt=4"),
         ({"algorithm": {"name": "grpo"}}, "algorithm.name=grpo"),
         ({"rollout": {"replicas": 2}}, "replicas=2"),
-        ({"model": {"path": "/a" * 40 + "/last"}}, "model.path=…" + ("/a" * 40 + "/last")[-31:]),
+        ({"model": {"path": "/a" * 40 + "/last"}}, "model.path=last"),
     ],
 )
 def test_differing_setting_appears_in_the_group_label(tmp_path: Path, changes: dict[str, Any], name: str) -> None:
     runs = [str(write_run(tmp_path / "a")), str(write_run(tmp_path / "b", tokens=500, **changes))]
     assert name in read_groups(runs)[1].label
     assert not problems(*runs)
+
+
+def test_groups_that_differ_in_several_paths_have_short_names(tmp_path: Path) -> None:
+    def run(name: str, rate: float) -> str:
+        paths = {"model": {"path": f"/models/{name}/final"}, "dataset": {"path": f"/data/tasks/of-{name}-v2.jsonl"}}
+        return str(write_run(tmp_path / name, learner={"learningRate": rate}, **paths))
+
+    labels = [group.label for group in read_groups([run("base", 1e-5), run("tuned", 1e-4)])]
+    assert labels == ["model.path=/models/base/final", "model.path=/models/tuned/final"]
 
 
 def test_a_sweep_keeps_the_definition_of_accuracy(tmp_path: Path) -> None:

@@ -146,13 +146,13 @@ def test_interpolated_accuracy_is_marked_wherever_it_is_shown(tmp_path: Path) ->
     groups = groups_of(tmp_path, uniform=[[(0, 0.5), (14_000, 0.78)]], gvm=[[(0, 0.5), (28_000, 0.9)]])
     comparison = compare_groups(groups)
     _, uniform, gvm = result_table(comparison)
-    assert (uniform[3], gvm[3], gvm[4]) == ("78.0%", "~70.0%", "~-8.0 points")
+    assert (uniform[3], gvm[3], gvm[4]) == ("78.0%", "~70.0%", "about -8.0 points")
     assert [row[4] for row in run_table(groups, comparison)[1:]] == ["78.0%", "~70.0%"]
     assert "is behind uniform: -8.0 points (interpolated)" in verdicts(comparison)[0]
-    assert "~ marks what is interpolated" in caption(comparison)
+    assert "marks what is interpolated" in caption(comparison)
     (remark,) = coarse_remarks(groups, comparison)
     assert remark.startswith(f"{groups[1].runs[0].directory} was not evaluated between 0 and 28,000 tokens.")
-    assert result_table(compare_groups(groups, "gvm"))[1][3:5] == ("78.0%", "~+8.0 points")
+    assert result_table(compare_groups(groups, "gvm"))[1][3:5] == ("78.0%", "about +8.0 points")
 
 
 def test_verdict_claims_only_what_its_interval_supports(tmp_path: Path) -> None:
@@ -164,7 +164,7 @@ def test_verdict_claims_only_what_its_interval_supports(tmp_path: Path) -> None:
             "gvm is more accurate than uniform: +5.1 points, 95% interval +4.8 to +5.4 (3 pairs of seeds)",
         ),
         "worse": ([rising(0.5), rising(0.51), rising(0.5)], "gvm is less accurate than uniform: -9.7 points"),
-        "once": ([rising(0.9)], "is ahead of uniform: +30.0 points, but one seed has no spread"),
+        "once": ([rising(0.9)], "is ahead of uniform: +30.0 points, but one seed does not show how much that varies"),
     }
     for name, (gvm, said) in cases.items():
         accuracy, _ = verdicts(compare_groups(groups_of(tmp_path / name, uniform=uniform, gvm=gvm)))
@@ -278,7 +278,7 @@ def test_remarks_cover_few_seeds_unfinished_runs_and_unequal_tokens(tmp_path: Pa
     groups = read_groups([str(tmp_path / "g"), str(short)])
     text = remarks(groups, 0.1)
     assert text == [
-        "Fewer than three seeds for gvm, uniform: a difference may be chance.",
+        "Fewer than three seeds for gvm, uniform, so the effect of the seed is not known.",
         "Generated tokens differ by 19% at the last shared iteration (gvm 3,570, uniform 3,000 on average). "
         "Results by tokens therefore compare different numbers of updates, "
         "and results by iterations different numbers of tokens.",
@@ -381,7 +381,7 @@ def ending_at(*accuracies: float) -> list[Curve]:
             (0.4, 0.4),
             (0.5, 0.5),
             ("50.0% [50.0 and 50.0]", "+10.0 points [+10.0 and +10.0]", "1.25x [1.25 and 1.25]"),
-            "this may be chance",
+            "two seeds give no interval",
         ),
         (
             (0.4, 0.41, 0.42),

@@ -54,7 +54,7 @@ def test_a_learner_that_fails_twice_is_restarted_twice_and_succeeds(tmp_path: Pa
     assert any(
         message.startswith(
             f"learner-0 ended with exit code 7: attempt 1; see {tmp_path}/logs/learner-0.log; the learner "
-            "restarts from its last checkpoint in 1 s"
+            "restarts from its last checkpoint"
         )
         for message in seen
     )

@@ -173,7 +173,7 @@ def test_on_a_terminal_a_bar_tells_stage_and_rates(tmp_path: Path, monkeypatch: 
     assert "accuracy 0.500  samples/s 412" in text
 
 
-@pytest.mark.parametrize(("waited", "left"), [(0, "0:04:24"), (4, "0:04:20"), (86_400, "0:04:18")])
+@pytest.mark.parametrize(("waited", "left"), [(0, "0:04:24"), (4, "0:04:20"), (20, "0:04:18"), (90, "")])
 def test_the_time_left_includes_the_evaluations(tmp_path: Path, waited: int, left: str) -> None:
     clock, (to, out) = Clock(), console()
     held_out = {"everyIterations": 5, "datasets": [{"name": "held-out", "path": "e"}]}
@@ -183,7 +183,8 @@ def test_the_time_left_includes_the_evaluations(tmp_path: Path, waited: int, lef
     with Display(console=to, run_dir=tmp_path, spec=spec, clock=clock, unix_clock=lambda: 50 + waited) as display:
         clock.now += 60.0
         display.show(JobStatus(phase="Running"), RUNNING)
-    assert f"left {left}" in out.getvalue(), "29 iterations of 6 s and 6 evaluations of 15 s"
+    assert ("left " in out.getvalue()) == bool(left), "a run that waits has no estimate"
+    assert left in out.getvalue(), "29 iterations of 6 s and 6 evaluations of 15 s"
 
 
 def test_a_line_and_its_warnings_stay_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

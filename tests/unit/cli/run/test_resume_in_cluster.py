@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 from gvm_api import env
 from gvm_api.load import parse_job
 from gvm_api.progress import Progress
+from gvm_api.status import JobStatus
 from gvm_cli.main import app
 from gvm_cli.records.job_files import ClusterFilesError
 from gvm_cli.run import going_back, going_back_in_cluster, resume_in_cluster
@@ -194,7 +195,14 @@ def test_a_request_that_the_learner_has_refused_is_not_inherited(ended):
 def test_a_collapsed_job_is_only_ready_with_a_good_model_and_names_it(ended, progress, health, said):
     cluster, _ = ended
     assert [kind for kind in ("Ready", "Stalled") if cluster.condition(kind)["status"] == "True"] == [health]
-    assert (cluster.status()["phase"], said in cluster.status()["message"]) == ("Succeeded", True)
+    status = JobStatus.model_validate(cluster.status())
+    outcome = ("Succeeded", "Collapsed", "Complete") if health == "Ready" else ("Failed",) * 3
+    assert (
+        status.phase,
+        status.heading,
+        *{"Complete", "Failed"} & {each.type for each in status.conditions},
+    ) == outcome
+    assert (status.has_finished, said in status.message) == (True, True)
     assert (cluster.status()["progress"].get("model") or {}).get("accuracy") == progress.get("model", {}).get(
         "accuracy"
     )
