@@ -2585,8 +2585,8 @@ spec:
             properties:
               phase:
                 type: string
-                description: 'Pending: waiting for a node or another job. Starting: loading the model, or restarting. Running: training. Suspended: stopped by spec.suspend, with no pods left. Succeeded
-                  or Failed: finished.'
+                description: 'Pending: waiting for a node or another job. Starting: loading the model, or restarting. Running: training. Suspended: stopped by spec.suspend, with no pods left. Succeeded:
+                  finished with a good model. Failed: ended by an error, or finished without a good model.'
                 enum:
                 - Pending
                 - Starting
@@ -2730,7 +2730,7 @@ spec:
                     - iteration
                   hasNoGoodModel:
                     type: boolean
-                    description: True if every checkpoint has collapsed, or is clearly worse than the start.
+                    description: True if every checkpoint has collapsed, has had no update, or is clearly worse than the start.
                   acceptRate:
                     type: number
                     description: Share of the last iteration's samples that were accepted.

@@ -56,20 +56,22 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
     newest = _numbered_path(base, numbers_of_job[-1])
     if fresh:
         return Choice(path=beside, resumes=False, why=f", next to {newest} (--new)")
-    phase = read_status(newest).phase
-    if phase == "Succeeded":
+    status = read_status(newest)
+    if status.has_finished:
         if is_named and 1 in numbers_of_job and _first_unfinished([base]) and not changes(job, job_to_resume(base)):
             return Choice(path=base, resumes=True, why=", which was interrupted")
         left = _first_unfinished([_numbered_path(base, n) for n in reversed(numbers_of_job)])
         remark = f" (to train it further with its own settings: gvm resume {newest} --set algorithm.maxIterations=N)"
         remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
-        return Choice(path=beside, resumes=False, why=f", next to {newest}, which succeeded{remark}")
+        how = "has no good model" if status.has_ended_without_model else "succeeded"
+        return Choice(path=beside, resumes=False, why=f", next to {newest}, which {how}{remark}")
     if not _has_trained(newest) and (changed := _changes_before_training(job, job_to_resume(newest))):
         lock(newest).close()
         fields = ", ".join(change.field for change in changed)
         why = f", next to {newest}, which had no iteration yet, because the job file changed ({one_line(fields, 200)})"
         return Choice(path=beside, resumes=False, why=why)
-    return Choice(path=newest, resumes=True, why=f", which {'failed' if phase == 'Failed' else 'was interrupted'}")
+    how = "failed" if status.phase == "Failed" else "was interrupted"
+    return Choice(path=newest, resumes=True, why=f", which {how}")
 
 
 def find_run(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Path | None:
@@ -97,18 +99,18 @@ def choose_to_continue(path: Path, *, job: GVMTrainingJob) -> Choice:
     Raises:
         InvalidJobError: it is another job's, or starting over would replace its trained model.
     """
-    run, phase = RunDirectory(path), read_status(path).phase
+    run, status = RunDirectory(path), read_status(path)
     if _job_name(path) != job.metadata.name:
         raise InvalidJobError([SpecError("metadata.name", "cannot change while a run continues", "change it back")])
-    if not run.find_checkpoints() and (phase == "Succeeded" or run.final_model.exists()):
+    if not run.find_checkpoints() and (status.has_finished or run.final_model.exists()):
         raise InvalidJobError([SpecError(str(path), "has no checkpoint left", "start a new run from its model")])
-    how = {"Succeeded": "succeeded", "Failed": "failed"}.get(phase, "was interrupted")
+    how = {"Succeeded": "succeeded", "Failed": "failed"}.get(status.phase, "was interrupted")
     return Choice(path=path, resumes=True, why=f", which {how}")
 
 
 def _first_unfinished(run_dirs: Sequence[Path]) -> Path | None:
     """The first run that did not succeed and has something to resume."""
-    return next((path for path in run_dirs if read_status(path).phase != "Succeeded" and _has_trained(path)), None)
+    return next((path for path in run_dirs if not read_status(path).has_finished and _has_trained(path)), None)
 
 
 def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: int) -> None:

@@ -191,7 +191,7 @@ def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
         if error := length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint"):
             raise InvalidJobError([error])
         return schedule_warnings(job.spec, run.read_job().spec, iteration=rewind.iteration)
-    if local_runs.read_status(run.path).phase == "Succeeded":
+    if local_runs.read_status(run.path).has_finished:
         check_goes_on(job.spec, run)
     checkpoints = run.find_checkpoints()
     return schedule_warnings(job.spec, run.read_job().spec, iteration=max(checkpoints)) if checkpoints else []

@@ -16,7 +16,7 @@ from cluster_in_memory import new_job
 
 from gvm_api.load import InvalidJobError, load_job, validate_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import JobProgress, JobStatus, Phase, RoleStatus
+from gvm_api.status import NO_GOOD_MODEL, Condition, JobProgress, JobStatus, Phase, RoleStatus
 from gvm_cli.records import local_runs
 
 
@@ -57,6 +57,16 @@ def test_the_current_directory_can_be_resumed(tmp_path: Path, monkeypatch: pytes
 def test_a_new_run_starts_beside_one_that_succeeded(tmp_path: Path) -> None:
     make_run(tmp_path / "a", "Succeeded")
     assert chosen(tmp_path / "a", job="a", fresh=False) == (tmp_path / "a-2", False)
+
+
+def test_a_run_that_has_finished_without_a_good_model_is_not_resumed(tmp_path: Path) -> None:
+    make_run(tmp_path / "a", None)
+    failed = Condition(type="Failed", status="True", reason=NO_GOOD_MODEL, last_transition_time="2026-01-01T00:00:00Z")
+    status = JobStatus(phase="Failed", progress=JobProgress(has_no_good_model=True))
+    local_runs.write_status(tmp_path / "a", status)
+    assert why(tmp_path / "a") == ", which failed", "it crashed before it had one"
+    local_runs.write_status(tmp_path / "a", status.model_copy(update={"conditions": (failed,)}))
+    assert f"next to {tmp_path / 'a'}, which has no good model" in why(tmp_path / "a")
 
 
 def why(base: Path, *, fresh: bool = False) -> str:

@@ -116,6 +116,7 @@ def test_samples_of_iterations_that_will_be_repeated_are_removed(tmp_path: Path)
     users_file = tmp_path / "samples" / "notes.parquet"
     users_file.touch()
     records.remove_samples(after_iteration=2)
+    assert json.loads(records.latest.read_text())["iteration"] == 2
     left = [tmp_path / "samples" / "000001.parquet", tmp_path / "samples" / "000002.parquet", users_file]
     assert sorted((tmp_path / "samples").iterdir()) == left
     assert sorted(path.name for path in (tmp_path / "previews").iterdir()) == ["000001.json", "000002.json"]
