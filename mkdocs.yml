@@ -119,3 +119,4 @@ nav:
     - A mirror in an object store: adr/0011-mirror.md
     - Shared prefixes: adr/0012-shared-prefixes.md
     - Models of other jobs: adr/0013-models-of-other-jobs.md
+    - A fused learner: adr/0014-fused-learner.md

@@ -182,6 +182,7 @@ spec:
     maxGradNorm: 1.0
     microBatchTokens: 16384
     gradientCheckpointing: true
+    compile: false
     offloadActivations: true
     reduceOncePerUpdate: false
     offload: none

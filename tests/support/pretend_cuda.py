@@ -259,6 +259,7 @@ def install():
         "current_stream": _Idle(), "default_stream": _Idle(), "memory_stats": {}, "memory_allocated": 0,
         "max_memory_allocated": 0, "memory_reserved": 0, "max_memory_reserved": 0, "get_device_name": "H100",
         "get_rng_state": torch.zeros(16, dtype=torch.uint8), "mem_get_info": (80 << 30, 80 << 30),
+        "get_per_process_memory_fraction": 1.0,
     }  # fmt: skip
     for name, answer in answers.items():
         setattr(torch.cuda, name, lambda *_, answer=answer, **__: answer)

@@ -658,7 +658,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   class:
                     type: string
-                    description: A class like TRL's `environment_factory`, as `package.module:Class`. Its `reset(**row)` begins an episode, its other public methods are tools, and `get_reward()` is optional.
+                    description: A class like TRL's `environment_factory`, as `package.module:Class`. Its `reset(**row)` begins an episode, its other public methods are tools, and `get_reward()` and `__is_done__()`
+                      are optional.
                     pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
                     maxLength: 253
                   agent:
@@ -669,7 +670,8 @@ spec:
                     maxLength: 253
                   maxTurns:
                     type: integer
-                    description: Largest number of the model's turns in an episode. An episode that reaches it is judged as it is, and counts as cut off.
+                    description: Largest number of the model's turns in an episode. The calls of the last one still run. If the model would have gone on, the episode is then judged as it is, and counts
+                      as cut off.
                     minimum: 1
                   stepTimeoutSeconds:
                     type: number
@@ -1836,7 +1838,11 @@ spec:
                     minimum: 1
                   gradientCheckpointing:
                     type: boolean
-                    description: 'Recompute activations in the backward pass. Saves GPU memory, costs time. Unset: true on GPUs.'
+                    description: 'Recompute activations in the backward pass. Saves GPU memory, costs time. With a zeroStage below 3, layers keep their activations as far as the GPU has room. Unset: true
+                      on GPUs.'
+                  compile:
+                    type: boolean
+                    description: 'Fuse the kernels of the model''s layers and head with torch.compile. The start takes longer. Needs a zeroStage below 3. Default: false.'
                   offloadActivations:
                     type: boolean
                     description: 'Keep each layer''s input in host memory until the backward pass. Allows longer sequences, costs time. Needs gradientCheckpointing. Default: false.'
@@ -3213,6 +3219,8 @@ spec:
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.learner.gradientCheckpointing)||has(oldSelf.spec.learner.gradientCheckpointing)&&self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.compile)?has(oldSelf.spec.learner.compile)&&self.spec.learner.compile==oldSelf.spec.learner.compile:!has(oldSelf.spec.learner.compile))'
+          message: 'spec.learner.compile cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.offloadActivations)?has(oldSelf.spec.learner.offloadActivations)&&self.spec.learner.offloadActivations==oldSelf.spec.learner.offloadActivations:!has(oldSelf.spec.learner.offloadActivations))'
           message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.reduceOncePerUpdate)?has(oldSelf.spec.learner.reduceOncePerUpdate)&&self.spec.learner.reduceOncePerUpdate==oldSelf.spec.learner.reduceOncePerUpdate:!has(oldSelf.spec.learner.reduceOncePerUpdate))'

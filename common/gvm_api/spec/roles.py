@@ -182,7 +182,12 @@ class LearnerSpec(PodSpec):
     longest sequence if that is more."""
 
     gradient_checkpointing: Pods[bool] = False
-    """Recompute activations in the backward pass. Saves GPU memory, costs time. Unset: true on GPUs."""
+    """Recompute activations in the backward pass. Saves GPU memory, costs time. With a zeroStage below 3, layers keep
+    their activations as far as the GPU has room. Unset: true on GPUs."""
+
+    compile: Pods[bool | None] = UNSET
+    """Fuse the kernels of the model's layers and head with torch.compile. The start takes longer. Needs a zeroStage
+    below 3. Default: false."""
 
     offload_activations: Pods[bool | None] = UNSET
     """Keep each layer's input in host memory until the backward pass. Allows longer sequences, costs time. Needs

@@ -7,7 +7,7 @@ other ranks pass None and receive their share.
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import cast
@@ -37,6 +37,8 @@ from gvm_trainer.engine.loading import ModelLoader
 from gvm_trainer.engine.measurements import Measurements
 from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
+from gvm_trainer.engine.model.fusion import Fusion
+from gvm_trainer.engine.model.fusion_check import fusion_fault
 from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
@@ -85,7 +87,7 @@ class Engine:
         self._loader.add_adapter(policy)
         if spec.learner.gradient_checkpointing and policy.model.supports_gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
-            policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
+            policy.enable_recomputation(offload=offload)
         optimizer = build_optimizer(policy, spec.learner)
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
@@ -94,6 +96,7 @@ class Engine:
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
         self._check_forward_passes()
+        self.fusion = self._checked_fusion() if spec.learner.compile else None
 
     def _check_forward_passes(self) -> None:
         self.engine.eval()
@@ -109,6 +112,20 @@ class Engine:
             self.engine.optimizer.empty_partition_cache()
         if warning := kernel_warning(self.policy.model.config, self.gang.device):
             self.warnings.append(warning)
+
+    def _checked_fusion(self) -> Fusion | None:
+        """None if compiling does not work. Ranks need not agree on that, because compiled code has no collectives."""
+        fusion, learner = Fusion(self.policy), self.spec.learner
+        if learner.zero_stage == 3 or not self.policy.takes_rows or not fusion.layers:
+            fault: str | None = "that needs a zeroStage below 3, and layers whose sequences can be packed"
+        else:
+            self._begin_update(0.0)
+            fault = fusion_fault(
+                fusion, self.gang.device, max_tokens=learner.micro_batch_tokens, shares_prefixes=self.shares_prefixes
+            )
+        if fault:
+            self.warnings.append(f"the learner is not compiled, which makes it slower, because {fault}")
+        return None if fault else fusion
 
     @property
     def policy(self) -> TokenLogprobs:
@@ -129,27 +146,28 @@ class Engine:
         self._begin_update(learning_rate(self.spec, num_updates=self.num_updates, position=position))
         samples = samples or ()
         shard = self._scatter(samples, lambda at: partial(collate, [samples[i] for i in at]))
-        total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
+        total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64, device=self.gang.device)
         rows: list[Tensors] = []
         logprobs: list[Tensor] = []
         is_gated = self.gang.decide(gate is not None)  # only the leader is given one
         gate = gate or UpdateGate()
-        for number, batch in enumerate(shard, start=1):
-            if is_gated and number > 1 and self.gang.decide(gate.should_stop()):
-                raise StoppedError
-            self.engine.set_gradient_accumulation_boundary(number == len(shard))
-            batch = batch.to(self.gang.device)
-            reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
-            scores, measured = self._forward(batch)
-            rows.append(measured)
-            loss, stats = self.loss(scores, batch, reference_logprobs)
-            logprobs.append(scores.logprobs.detach())
-            if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
-                loss = _cancelling_step(loss, scores)
-            self._backward(loss)
-            total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
+        with self._training_on(shard):
+            for number, batch in enumerate(shard, start=1):
+                if is_gated and number > 1 and self.gang.decide(gate.should_stop()):
+                    raise StoppedError
+                self.engine.set_gradient_accumulation_boundary(number == len(shard))
+                batch = batch.to(self.gang.device)
+                reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
+                scores, measured = self._forward(batch)
+                rows.append(measured)
+                loss, stats = self.loss(scores, batch, reference_logprobs)
+                logprobs.append(scores.logprobs.detach())
+                if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
+                    loss = _cancelling_step(loss, scores)
+                self._backward(loss)
+                total += torch.cat([loss.detach().double().reshape(1), stats.stacked()])
         grad_norm = step_if_finite(self.engine)
-        dist.all_reduce(total, group=self.gang.control)
+        dist.all_reduce(total := total.cpu(), group=self.gang.control)
         arrays = {name: gather_rows(self.gang, shard, [measured[name] for measured in rows]) for name in rows[0]}
         update_stats = UpdateStats(
             loss=float(total[0]),
@@ -176,15 +194,15 @@ class Engine:
         shard = self._scatter_tokens(sequences or ())
         num_tokens = torch.tensor(sum(int(sequence.is_scored.sum()) for sequence in sequences or ()))
         dist.broadcast(num_tokens, 0, group=self.gang.control)
-        total = torch.zeros((), dtype=torch.float64)
-        with self.policy.at_temperature(1.0):
+        total = torch.zeros((), dtype=torch.float64, device=self.gang.device)
+        with self.policy.at_temperature(1.0), self._training_on(shard):
             for number, batch in enumerate(shard, start=1):
                 self.engine.set_gradient_accumulation_boundary(number == len(shard))
                 loss = -self.engine(batch.to(self.gang.device)).logprobs.sum() / int(num_tokens)
                 self._backward(loss)
-                total += loss.detach().cpu()
+                total += loss.detach()
         grad_norm = step_if_finite(self.engine)
-        dist.all_reduce(total, group=self.gang.control)
+        dist.all_reduce(total := total.cpu(), group=self.gang.control)
         self.num_updates += 1
         return float(total), grad_norm
 
@@ -194,6 +212,16 @@ class Engine:
         self.num_updates = 0
         if self._tuned_reference is not None:
             self._tuned_reference.copy_policy(self.gathered)
+
+    @contextmanager
+    def _training_on[Batch: TokenBatch](self, shard: Shard[Batch]) -> Iterator[None]:
+        """The block for an update's passes. ZeRO 3 recomputes everything, because that gathers weights on all ranks."""
+        with ExitStack() as blocks:
+            if self.fusion is not None:
+                blocks.enter_context(self.fusion.active())
+            if self.gang.device.type == "cuda" and self.spec.learner.zero_stage < 3:
+                blocks.enter_context(self.policy.recomputation.in_update(shard.sizes))
+            yield
 
     def _backward(self, loss: Tensor) -> None:
         # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
@@ -269,7 +297,9 @@ class Engine:
             lambda at: partial(collate_scoring, [sequences[i] for i in at], columns[at]),
             may_share=not with_norms,
         )
-        with dithered(self.policy, dither, seed, self.gang.device):
+        is_old = self.spec.algorithm.old_logprobs == "learner"  # those must be rounded as in the updates
+        fused = self.fusion.active() if self.fusion and not (with_norms or dither) and is_old else nullcontext()
+        with dithered(self.policy, dither, seed, self.gang.device), fused:
             return self._measurements.scores(shard, sequences, with_norms=with_norms)
 
     def prompt_features(self, prompts: Sequence[ModelInput] | None) -> np.ndarray | None:

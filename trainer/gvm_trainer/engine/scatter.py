@@ -25,6 +25,8 @@ class Shard[Batch: TokenBatch]:
     """Leader: position of each sequence in the order of the ranks; -1 for an empty batch."""
     num_computed: Sequence[int] = ()
     """Leader: the tokens that the model computes for each sequence. A shared one counts for only one of them."""
+    sizes: tuple[int, int] = (1, 1)
+    """The most tokens that one of the micro-batches computes, including padding, and those of the longest sequence."""
 
     def __len__(self) -> int:
         return len(self.collators)
@@ -62,7 +64,8 @@ def scatter[Batch: TokenBatch](
         shares_prefixes: whether batches may have a `PrefixTree`. They get one if that saves enough work.
     """
     if not gang.is_leader:
-        return Shard(collators=gang.scatter(None))
+        collators, sizes = gang.scatter(None)
+        return Shard(collators=collators, sizes=sizes)
     lengths = [sum(sequence.part_lengths) for sequence in sequences]
     separate = micro_batches(lengths, max_tokens, gang.size, width=width, is_padded=is_padded)
     shared = pack_groups(sequences, separate, max_tokens=max_tokens, width=width) if shares_prefixes else None
@@ -73,12 +76,21 @@ def scatter[Batch: TokenBatch](
             return partial(_with_prefixes, collator(indices), [sequences[i] for i in indices])
         return collator(indices)
 
-    collators = gang.scatter([[batch_maker(indices) for indices in rank] for rank in ranks])
+    def num_tokens(indices: list[int]) -> int:
+        of_batch = [lengths[i] for i in indices] or [1]
+        return len(of_batch) * max(of_batch) if is_padded else sum(of_batch)
+
+    longest = [max((lengths[i] for indices in rank for i in indices), default=1) for rank in ranks]
     for indices in (indices for rank in shared or () for indices in rank):
         for i, length in zip(indices, computed_lengths([sequences[i] for i in indices]), strict=True):
             lengths[i] = length
+    parts = [
+        ([batch_maker(indices) for indices in rank], (max(map(num_tokens, rank)), length))
+        for rank, length in zip(ranks, longest, strict=True)
+    ]
+    collators, sizes = gang.scatter(parts)
     order = [i for rank in ranks for indices in rank for i in indices or [-1]]
-    return Shard(collators=collators, order=order, num_computed=lengths)
+    return Shard(collators=collators, order=order, num_computed=lengths, sizes=sizes)
 
 
 def _with_prefixes[Batch: TokenBatch](collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:

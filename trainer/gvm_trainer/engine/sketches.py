@@ -20,6 +20,8 @@ from typing import Self
 import torch
 from torch import Tensor
 
+from gvm_trainer.losses.transfer import send
+
 NUM_BUCKETS = 256
 """Length of a sketch."""
 _NUM_FREQUENCIES = NUM_BUCKETS // 2 + 1
@@ -56,7 +58,7 @@ class HeadSketch:
             signs *= slope.gather(1, targets[:, None])[:, 0]
         whole = num_vocab // NUM_BUCKETS * NUM_BUCKETS
         signed = probs.mul_(self.vocab_signs)
-        folded: Tensor = -signed[:, :whole].view(len(probs), -1, NUM_BUCKETS).sum(dim=1)
+        folded: Tensor = -signed[:, :whole].view(len(probs), whole // NUM_BUCKETS, NUM_BUCKETS).sum(dim=1)
         folded[:, : num_vocab - whole] -= signed[:, whole:]
         return folded.scatter_add_(1, (targets % NUM_BUCKETS)[:, None], signs[:, None])
 
@@ -67,46 +69,25 @@ class HeadSketch:
 
 
 class SketchSum:
-    """Sketches of a micro-batch's samples, summed over the parts in which the head processes their tokens.
-
-    Each part counts once, although gradient checkpointing computes it again in the backward pass.
-    """
+    """Sketches of a micro-batch's samples, summed over the parts in which the head processes their tokens."""
 
     def __init__(self, maps: HeadSketch, *, num_samples: int) -> None:
-        self._maps = maps
-        self._fourier = maps.fourier.to(maps.vocab_signs.device)  # not kept there: colocation frees the GPU
+        self.maps = maps
+        self._fourier = send(maps.fourier, maps.vocab_signs.device)  # not kept there: colocation frees the GPU
         self._transformed = self._fourier.new_zeros(num_samples, 2 * _NUM_FREQUENCIES)
-        self._seen: set[int] = set()
 
     @torch.no_grad()
-    def add(
-        self, part: int, rows: Tensor, probs: Tensor, targets: Tensor, hidden: Tensor, slope: Tensor | None = None
-    ) -> None:
-        """Add tokens [N] of the samples `rows` [N]; overwrites `probs` [N, V] unless the part was seen before.
-
-        Args:
-            part: index of the part that contains these tokens.
-            rows: [N] the sample of each token.
-            probs: [N, V] softmax of the logits.
-            targets: [N] the tokens.
-            hidden: [N, d] the head's inputs.
-            slope: [N, V] derivative of the logits' bound, if there is one.
-        """
-        if part in self._seen:
-            return
-        self._seen.add(part)
-        if len(targets) == 0:  # the residuals of no tokens cannot be folded
-            return
-        residuals = self._spectra(self._maps.sketch_residuals(probs, targets, slope).float())
-        inputs = self._spectra(self._maps.sketch_inputs(hidden.float()))
-        self._transformed.index_add_(0, rows, torch.view_as_real(residuals.mul_(inputs)).flatten(1))
+    def add(self, rows: Tensor, residuals: Tensor, hidden: Tensor) -> None:
+        """Add tokens of the samples `rows` [N], from `sketch_residuals` [N, K] and the head's inputs [N, d]."""
+        spectra = self._spectra(residuals.float()).mul_(self._spectra(self.maps.sketch_inputs(hidden.float())))
+        self._transformed.index_add_(0, rows, torch.view_as_real(spectra).flatten(1))
 
     def _spectra(self, sketches: Tensor) -> Tensor:
         return torch.view_as_complex((sketches @ self._fourier).view(-1, _NUM_FREQUENCIES, 2))
 
     def sketches(self) -> Tensor:
         """[B, K] float32."""
-        return self._transformed @ self._maps.inverse_fourier.to(self._fourier.device)
+        return self._transformed @ send(self.maps.inverse_fourier, self._fourier.device)
 
 
 def _fourier_matrices() -> tuple[Tensor, Tensor]:

@@ -16,6 +16,7 @@ from torch import Tensor
 from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_tasks.images.placement import PlacedImage, placed_in
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
+from gvm_trainer.losses.transfer import send
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
 """Stands in for a batch without sequences, because models need at least one token."""
@@ -49,8 +50,8 @@ class TokenBatch:
     def to(self, device: torch.device | str) -> Self:
         """The same batch on another device."""
         values = {name: getattr(self, name) for name in self.__dataclass_fields__ if not name.endswith("lengths")}
-        moved: dict[str, Any] = {name: v.to(device) for name, v in values.items() if isinstance(v, Tensor | PrefixTree)}
-        return replace(self, **moved)
+        moved: dict[str, Any] = {name: send(v, device) for name, v in values.items() if isinstance(v, Tensor)}
+        return replace(self, **moved, prefixes=self.prefixes and self.prefixes.to(device))
 
     def computed(self, values: Tensor) -> Tensor:
         """From a value for each of the N tokens, the values of the tokens that the model computes."""
@@ -59,19 +60,19 @@ class TokenBatch:
     def at_contexts(self, hidden: Tensor) -> Tensor:
         """From the hidden states of the computed tokens, the R states that predict the tokens in the loss mask."""
         if self.prefixes is None:
-            return hidden[self.contexts]
+            return hidden.index_select(0, self.contexts)
         return select_rows(hidden, self.prefixes.nodes[self.contexts])
 
     @cached_property
     def positions(self) -> Tensor:
         """[N] position of each token in its part."""
-        return _concatenated_ranges(self.part_lengths).to(self.input_ids.device)
+        return send(_concatenated_ranges(self.part_lengths), self.input_ids.device)
 
     @cached_property
     def boundaries(self) -> Tensor:
         """[P+1] int32: where each part begins, and where the last one ends."""
         ends = self.part_lengths.cumsum(0)
-        return torch.cat([ends.new_zeros(1), ends]).to(self.input_ids.device, torch.int32)
+        return send(torch.cat([ends.new_zeros(1), ends]).int(), self.input_ids.device)
 
     @cached_property
     def targets(self) -> Tensor:
@@ -81,7 +82,7 @@ class TokenBatch:
     @cached_property
     def sequences(self) -> Tensor:
         """[N] the sequence that each token belongs to."""
-        return torch.arange(len(self.lengths)).repeat_interleave(self.lengths).to(self.input_ids.device)
+        return send(torch.arange(len(self.lengths)).repeat_interleave(self.lengths), self.input_ids.device)
 
     @cached_property
     def rows(self) -> Tensor:

@@ -17,6 +17,7 @@ from torch import Tensor
 from gvm_tasks.datatypes.samples import TokenIds, TokenSequence
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import ModelInput, placed_in
+from gvm_trainer.losses.transfer import send
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,7 +67,7 @@ class PrefixTree:
     def to(self, device: torch.device | str) -> Self:
         """The same tree on another device."""
         return replace(
-            self, computed=self.computed.to(device), nodes=self.nodes.to(device), paths=self.paths.to(device)
+            self, computed=send(self.computed, device), nodes=send(self.nodes, device), paths=send(self.paths, device)
         )
 
 

@@ -8,6 +8,7 @@ from torch import Tensor
 from torch.nn.functional import pad
 
 from gvm_trainer.losses.batching import TrainingBatch
+from gvm_trainer.losses.transfer import send
 
 # e^20 is far outside any clip range. Without a limit, a diverging ratio becomes inf, and inf · 0 is NaN.
 _MAX_LOG_RATIO = 20.0
@@ -68,7 +69,7 @@ def bounded_log_ratio(numerator: Tensor, denominator: Tensor) -> Tensor:
 def sequence_means(values: Tensor, batch: TrainingBatch) -> Tensor:
     """Each sequence's mean [B] of values [R], without gradient; 0 if it has no tokens."""
     sums = pad(values.detach().double(), (1, 0)).cumsum(dim=0)  # index_add would be in any order on GPUs
-    lengths = batch.scored_lengths.to(values.device)
+    lengths = send(batch.scored_lengths, values.device)
     ends = lengths.cumsum(0)
     return ((sums[ends] - sums[ends - lengths]) / lengths.clamp(min=1)).to(values.dtype)
 

@@ -119,7 +119,9 @@ def test_sketch_products_are_unbiased_with_bounded_variance(num_vocab: int) -> N
     for seed in range(1500):
         total = SketchSum(HeadSketch(num_vocab=num_vocab, width=WIDTH, seed=seed), num_samples=2)
         rows = torch.tensor([0, 0, 0, 1, 1, 1])
-        total.add(0, rows, probs.flatten(0, 1).clone(), targets.flatten(), hidden.flatten(0, 1))
+        total.add(
+            rows, total.maps.sketch_residuals(probs.flatten(0, 1).clone(), targets.flatten()), hidden.flatten(0, 1)
+        )
         sketches = total.sketches()
         gram_matrices.append((sketches @ sketches.T).numpy())
     products = np.array(gram_matrices) / (exact.diagonal()[:, None] * exact.diagonal()[None, :]).sqrt().numpy()
@@ -141,7 +143,7 @@ def test_sketches_are_those_of_a_fast_fourier_transform_without_calling_one() ->
 
     with torch.profiler.profile(activities=[torch.profiler.ProfilerActivity.CPU]) as profile:
         total = SketchSum(maps, num_samples=3)
-        total.add(0, rows, probs, targets, hidden)
+        total.add(rows, residuals, hidden)
         sketches = total.sketches()
 
     assert (sketches - expected).norm() < 1e-6 * expected.norm()

@@ -4,7 +4,7 @@ PEFT rounds W x to bfloat16 and then adds s B A x, so an addend of less than hal
 added inside the matrix product, which accumulates in float32. The sum is rounded once, and is right on average.
 """
 
-from functools import partial
+from types import MethodType
 from typing import Any
 
 import torch
@@ -18,8 +18,9 @@ def round_once(layer: Linear) -> None:
     base = layer.get_base_layer()
     if type(base).forward in (nn.Linear.forward, Conv1D.forward) or type(base).__name__ == "FalconLinear":
         # ZeRO 3 gathers a weight only while its own module is being called.
-        base.forward = partial(_base_forward, base)
-        layer.forward = partial(_adapted_forward, layer)  # type: ignore[method-assign]
+        # torch.compile would take each layer's `partial` for another function, and compile it again.
+        base.forward = MethodType(_base_forward, base)
+        layer.forward = MethodType(_adapted_forward, layer)  # type: ignore[method-assign]
 
 
 def _adapted_forward(layer: Linear, x: Tensor) -> Any:

@@ -10,6 +10,7 @@ import torch
 from torch import Tensor
 
 from gvm_trainer.losses.prefixes import PrefixTree
+from gvm_trainer.losses.transfer import send
 
 _LENGTH_RATIO = 1.25
 """Lengths within this factor of each other are padded to the same length."""
@@ -40,7 +41,7 @@ class Branches:
         self.tree = tree
         self.longest, self.longest_path = max(tree.branch_lengths), max(tree.path_lengths)
         self.boundaries, self.path_boundaries = (
-            torch.tensor([0, *accumulate(lengths)], dtype=torch.int32, device=tree.paths.device)
+            send(torch.tensor([0, *accumulate(lengths)], dtype=torch.int32), tree.paths.device)
             for lengths in (tree.branch_lengths, tree.path_lengths)
         )
         self._masks: dict[int | None, list[Tensor | None]] = {}

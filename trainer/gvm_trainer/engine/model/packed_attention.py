@@ -108,7 +108,15 @@ def packed_attention(
     attend = partial(_attention, scaling=scaling, dropout=dropout, softcap=softcap)
     if branches is not None:
         return _padded_attention(q, k, v, branches, window, attend)[None], None
-    shapes = [(len(list(same)), length) for length, same in groupby(cu_seq_lens_q.diff().tolist())]
+    return _batched_attention(q, k, v, cu_seq_lens_q, window, attend)[None], None
+
+
+@torch.compiler.disable  # type: ignore[untyped-decorator]  # its shapes depend on the data
+def _batched_attention(
+    q: Tensor, k: Tensor, v: Tensor, boundaries: Tensor, window: int | None, attend: Callable[..., Tensor]
+) -> Tensor:
+    """Attention without flash attention, in one call of `attend` for neighbouring sequences of the same length."""
+    shapes = [(len(list(same)), length) for length, same in groupby(boundaries.diff().tolist())]
     masks = (
         causal_mask(torch.arange(length, device=q.device), length, window, q.dtype)
         if window and length > window
@@ -116,7 +124,7 @@ def packed_attention(
         for _, length in shapes
     )
     outputs = map(attend, *(_split_into_batches(x, shapes) for x in (q, k, v)), masks, strict=True)
-    return _join_batches(outputs)[None], None
+    return _join_batches(outputs)
 
 
 def flash_attention(
@@ -144,6 +152,7 @@ def flash_attention(
     return output
 
 
+@torch.compiler.disable  # type: ignore[untyped-decorator]  # its shapes depend on the data
 def _padded_attention(
     query: Tensor, key: Tensor, value: Tensor, branches: Branches, window: int | None, attend: Callable[..., Tensor]
 ) -> Tensor:

@@ -13,13 +13,13 @@ from typing import Any, cast
 
 import torch
 from torch import Tensor, nn
-from torch.utils.checkpoint import checkpoint
 from transformers import PreTrainedModel
 
 from gvm_trainer.engine.model.branches import Branches
-from gvm_trainer.engine.model.head_scores import HeadScores, from_logits, with_gradient
+from gvm_trainer.engine.model.head_scores import HeadScores, head_scores, output_gradient, with_gradient
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
+from gvm_trainer.engine.model.recomputation import Recomputation
 from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.engine.sketches import SketchSum
 from gvm_trainer.losses.batching import TokenBatch
@@ -39,9 +39,9 @@ class TokenLogprobs(nn.Module):
     Its attention is replaced by `packed_attention` if the architecture allows that. Otherwise sequences are padded, for
     the decoder only.
 
-    The head sees response positions only, in `head_chunks` parts that are recomputed in the backward pass, so the peak
-    is (response tokens / head_chunks) x V floats. With `chunk_tokens`, a batch has only as many parts of that size as
-    it needs. A sharded model must not have it, because ranks with unequal batches must gather the head equally often.
+    The head sees response positions only, in `head_chunks` parts that can be recomputed in the backward pass, so it
+    needs only (response tokens / head_chunks) x V floats. With `chunk_tokens`, a batch has only as many parts of that
+    size as it needs. A sharded model must not have it, because all ranks must gather the head equally often.
     """
 
     def __init__(
@@ -61,6 +61,9 @@ class TokenLogprobs(nn.Module):
         self.chunk_tokens = chunk_tokens
         self.transform = LogitTransform.of(model.config, temperature)
         self.vision = vision
+        self.recomputation = Recomputation()
+        self.kernel: Callable[[Any], Any] = lambda function: function
+        """Gives the form in which a function of `head_scores` runs, see `fusion`."""
         self.takes_rows = not (vision and vision.needs_mask) and use_packed_attention(model)
         if not isinstance(self.head, nn.Linear):
             raise ValueError(f"{type(model).__name__} has no linear head: give a causal language model")
@@ -110,14 +113,14 @@ class TokenLogprobs(nn.Module):
         columns, num_parts = (tokens.at_contexts(hidden), tokens.targets, tokens.rows), self.num_head_parts(tokens)
         cache: dict[int, HeadScores] = {}
         score = partial(self._scores, sketch=sketch, divergence=divergence, cache=cache)
-        recomputed = partial(checkpoint, score, use_reentrant=False, preserve_rng_state=False)
+        recomputed = partial(self.recomputation, score)
         # A single part's logits would be recomputed at once. A divergence keeps several times as much.
         keeps_logits = num_parts == 1 and self.chunk_tokens is not None and divergence is None
         parts = [
             (score if keeps_logits else recomputed)(part, *part_columns)
             for part, part_columns in enumerate(zip(*(c.tensor_split(num_parts) for c in columns), strict=True))
         ]
-        logprobs, entropy, *kl = (torch.cat(column) for column in zip(*parts, strict=True))
+        entropy, logprobs, *kl = (torch.cat(column) for column in zip(*parts, strict=True))
         return TokenScores(logprobs, entropy, divergence=kl[0] if kl else None)
 
     def num_head_parts(self, tokens: TokenBatch) -> int:
@@ -138,6 +141,13 @@ class TokenLogprobs(nn.Module):
             yield
         finally:
             self.transform = usual
+
+    def enable_recomputation(self, *, offload: bool) -> None:
+        """Recompute the layers as far as memory demands. With `offload` all are, from inputs in the host's memory."""
+        self.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
+        for module in () if offload else self.model.modules():
+            if hasattr(module, "_gradient_checkpointing_func"):
+                module._gradient_checkpointing_func = self.recomputation  # type: ignore[assignment]  # not a module
 
     def pad_sequences(self) -> None:
         """From now on, give the decoder padded sequences instead of one row."""
@@ -191,29 +201,33 @@ class TokenLogprobs(nn.Module):
         divergence: Divergence | None,
         cache: dict[int, HeadScores],
     ) -> tuple[Tensor, ...]:
-        """Log-probabilities [n] of a part's targets, and entropy [n], in float32 or wider.
+        """Entropy [n] and log-probabilities [n] of a part's targets, in float32 or wider.
 
         `cache` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
         them if it is wanted.
         """
-        logits = self.head(inputs)
-        if logits.dtype == torch.bfloat16 and self.transform.keeps_logits and divergence is None:
-            if part not in cache:
-                cache[part], probs = from_logits(logits, targets)
-                if sketch is not None:
-                    sketch.add(part, rows, probs, targets, inputs)
-            return with_gradient(logits, targets, cache[part]), cache[part].entropy
-        logits = self.transform.capped(logits.to(torch.promote_types(logits.dtype, torch.float32)))
-        log_probs = logits.log_softmax(dim=-1)
-        at_targets = log_probs.gather(-1, targets[:, None])[:, 0]
-        if part not in cache:
-            with torch.no_grad():
-                probs = log_probs.exp()
-                cache[part] = HeadScores(at_targets.detach(), -(probs * log_probs).sum(dim=-1))
-                if sketch is not None:
-                    sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
-        scores = at_targets, cache[part].entropy
-        return scores if divergence is None else (*scores, divergence(log_probs, part))
+        outputs, maps, is_first = self.head(inputs), sketch and sketch.maps, part not in cache
+        if outputs.dtype == torch.bfloat16 and divergence is None:
+            if is_first:
+                with torch.no_grad():
+                    cache[part] = self.kernel(head_scores)(outputs.detach(), targets, self.transform, maps)
+            gradient = self.kernel(output_gradient)
+            scores = [with_gradient(outputs, targets, cache[part].logprobs, self.transform, gradient)]
+        else:  # autograd needs the whole distribution for a divergence, and is as fast in float32
+            logits = self.transform.capped(outputs.to(torch.promote_types(outputs.dtype, torch.float32)))
+            log_probs = logits.log_softmax(dim=-1)
+            scores = [log_probs.gather(-1, targets[:, None])[:, 0]]
+            if is_first:
+                with torch.no_grad():
+                    probs = log_probs.exp()
+                    entropy = -(probs * log_probs).sum(dim=-1)
+                    residuals = maps and maps.sketch_residuals(probs, targets, self.transform.slope(logits))
+                    cache[part] = HeadScores(scores[0].detach(), entropy, residuals)
+            if divergence is not None:
+                scores.append(divergence(log_probs, part))
+        if sketch is not None and is_first:
+            sketch.add(rows, cast(Tensor, cache[part].residuals), inputs)
+        return cache[part].entropy, *scores
 
 
 def head_chunks(*, num_tokens: int, num_vocab: int) -> int:

@@ -1,0 +1,113 @@
+"""The compiled policy against the plain one. Graphs are traced as for a GPU, but only the slow cases generate code."""
+
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+import pytest
+import torch
+from torch._dynamo.utils import counters
+from transformers import Qwen2Config, Qwen2ForCausalLM
+
+from gvm_api.spec import LoraSpec
+from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_trainer.engine.model import fusion as fusion_module
+from gvm_trainer.engine.model.adapter import add_adapter
+from gvm_trainer.engine.model.fusion import Fusion
+from gvm_trainer.engine.model.fusion_check import fusion_fault
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
+from gvm_trainer.engine.model.pretrained import switch_off_dropout
+from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.losses.batching import collate_sequences
+from gvm_trainer.losses.prefixes import PrefixTree
+
+# torch hides this warning from users, but not from a filter that makes it an error.
+pytestmark = pytest.mark.filterwarnings("ignore:The .grad attribute of a Tensor that is not a leaf")
+
+NEEDS_GPU = [pytest.mark.gpu, pytest.mark.skipif(not torch.cuda.is_available(), reason="no NVIDIA GPU")]
+CPU = torch.device("cpu")
+SIZES = {"vocab_size": 300, "hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 3}
+
+
+@pytest.fixture
+def compile_with(monkeypatch):
+    def choose(backend):
+        monkeypatch.setattr(torch, "compile", partial(torch.compile, backend=backend))
+
+    monkeypatch.delenv("TORCH_COMPILE_DISABLE", raising=False)
+    yield choose
+    fusion_module._compiled.cache_clear()
+    torch.compiler.reset()
+
+
+def policy_of(*, has_adapter=False, temperature=1.0):
+    torch.manual_seed(0)
+    config = Qwen2Config(**SIZES, num_attention_heads=4, num_key_value_heads=2, initializer_range=0.1)
+    policy = TokenLogprobs(Qwen2ForCausalLM(config).bfloat16(), head_chunks=2, temperature=temperature)
+    if has_adapter:
+        add_adapter(policy.model, LoraSpec(rank=4))
+    policy.enable_recomputation(offload=False)
+    switch_off_dropout(policy.model)
+    return policy
+
+
+def results(policy, lengths):
+    draw = np.random.default_rng(len(lengths))
+    responses = [draw.integers(300, size=length, dtype=np.int32) for length in lengths]
+    sequences = [TokenSequence(prompt_token_ids=(1, 2, 3), response_token_ids=response) for response in responses]
+    batch = replace(collate_sequences(sequences), prefixes=PrefixTree.of(sequences)).to(device := policy.model.device)
+    sketch = SketchSum(HeadSketch(num_vocab=300, width=32, seed=0).to(device), num_samples=len(lengths))
+    scores = policy(batch, sketch)
+    gradients = torch.autograd.grad(scores.logprobs.sum(), [p for p in policy.parameters() if p.requires_grad])
+    return scores.logprobs, scores.entropy, sketch.sketches(), torch.cat([g.flatten().float() for g in gradients])
+
+
+@pytest.mark.parametrize(
+    ("backend", "device", "settings"),
+    [
+        ("aot_eager", "cpu", {"has_adapter": True, "temperature": 0.7}),
+        pytest.param("inductor", "cpu", {}, marks=pytest.mark.slow),
+        pytest.param("inductor", "cuda", {"temperature": 0.7}, marks=NEEDS_GPU),
+    ],
+)
+def test_scores_sketches_and_gradients_stay_the_same_and_other_lengths_need_no_new_graph(
+    compile_with, backend, device, settings
+):
+    compile_with(backend)
+    policy, num_graphs = policy_of(**settings).to(device), [counters["stats"]["unique_graphs"]]
+    for lengths in ((9, 14), (30, 5, 21)):
+        with Fusion(policy).active():
+            compiled = results(policy, lengths)
+        num_graphs.append(counters["stats"]["unique_graphs"])
+        for ours, plain in zip(compiled, results(policy, lengths), strict=True):
+            assert (ours - plain).norm() < 0.03 * plain.norm()
+    assert num_graphs[0] < num_graphs[1] == num_graphs[2]
+
+
+def test_adapted_layers_share_their_graph(compile_with):
+    graphs = []
+    compile_with(lambda graph, _: graphs.append(graph) or graph)
+    policy = policy_of(has_adapter=True)
+    for layer in policy.decoder.layers:
+        fusion_module._compiled(type(layer.mlp).forward)(layer.mlp, torch.ones(1, 5, 32, dtype=torch.bfloat16))
+    assert len(graphs) == 1
+
+
+def _doubling(graph, _inputs):
+    return lambda *inputs: [2 * out if torch.is_tensor(out) and out.requires_grad else out for out in graph(*inputs)]
+
+
+def _failing(_graph, _inputs):
+    raise OSError("no compiler")
+
+
+@pytest.mark.parametrize(
+    ("backend", "expected"), [("eager", None), (_doubling, "changes the gradient"), (_failing, "torch.compile fails")]
+)
+def test_the_check_tells_a_working_compiler_from_a_wrong_and_a_missing_one(compile_with, backend, expected):
+    compile_with(backend)
+    policy = policy_of()
+    fault = fusion_fault(Fusion(policy), CPU, max_tokens=24, shares_prefixes=False)
+    assert fault is None if expected is None else expected in fault
+    assert not any("forward" in vars(layer) for layer in policy.decoder.layers)
+    assert all(parameter.grad is None for parameter in policy.parameters())
