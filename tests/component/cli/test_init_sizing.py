@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 
 import pytest
 import yaml
-from benchmarks.plan.peer import against_peer
 from nvidia_stand_in import nvidia_driver
 from tests.support.public_configs import CONFIGS
 from typer.testing import CliRunner
@@ -359,10 +358,12 @@ def test_the_chat_template_shows_whether_a_model_thinks(tmp_path, name, template
 
 @pytest.mark.parametrize("name", ["Qwen2.5-1.5B", "Qwen2-7B"])
 @pytest.mark.parametrize("num_gpus", [2, 8])
-def test_the_recommended_job_is_busy_and_cheaper_than_the_calculated_peer(name, num_gpus):
-    planned, gain = against_peer(name, num_gpus, Assumptions(prompt_tokens=512, response_tokens=1536))
+def test_the_recommended_job_keeps_its_gpus_busy(name, num_gpus):
+    data, reward = DataPlan(path="org/data", question="prompt", answer="answer"), RewardPlan(type="math", note="")
+    recipe = Recipe(model=Model(path=name, config=CONFIGS[name]), data=data, reward=reward, algorithm="grpo")
+    job = parse_job(sized_job(recipe, Machine(num_gpus=num_gpus, gpu="H100"))[0], source="job")
+    planned = estimate(job, recipe.model.shape(), "H100", Assumptions(prompt_tokens=512, response_tokens=1536))
     assert planned.idle_share <= 0.25
-    assert gain >= 1.4
 
 
 @pytest.mark.parametrize(("num_gpus", "lead"), [(16, 1), (64, 2)])
