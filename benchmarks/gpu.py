@@ -2,10 +2,11 @@
 
     python -m benchmarks.gpu [--model ID] [--dataset FILE] [--only PART …] [--device cpu] [--output FILE]
 
-Begins with `first_hour`, which probes the model and trains init's jobs. Then it runs the tests marked `gpu`, short jobs
-with an adapter, colocation and NCCL (on your model, or random weights in the shape of Qwen2.5-0.5B), one with Qwen3.5's
-linear attention on long responses, the rehearsal of init's jobs, and the benchmarks. The result, time and last lines of
-each part are written to docs/gpu-results.md. If a part fails, the next ones still run, and the exit code is 1.
+Begins with `first_hour`, which probes the model and trains init's jobs. Then it times an iteration beside TRL with vLLM
+on word problems, and runs the tests marked `gpu`, short jobs with an adapter, colocation and NCCL (on your model, or
+random weights in the shape of Qwen2.5-0.5B), one with Qwen3.5's linear attention on long responses, the rehearsal of
+init's jobs, and the benchmarks. The result, time and last lines of each part are written to docs/gpu-results.md. If a
+part fails, the next ones still run, and the exit code is 1.
 `--device cpu` tries the same without a GPU, as far as that is possible.
 """
 
@@ -62,7 +63,8 @@ VARIANTS = {
     "download": ["benchmarks.weight_sync", "--folder", "/dev/shm"],  # another disk, so files cannot be linked
 }
 FIRST_HOUR = "first-hour"
-PARTS = (FIRST_HOUR, *TESTS, *JOBS, *rehearsal.JOBS, *BENCHMARKS, *VARIANTS)
+BESIDE_TRL = "beside-trl"
+PARTS = (FIRST_HOUR, BESIDE_TRL, *TESTS, *JOBS, *rehearsal.JOBS, *BENCHMARKS, *VARIANTS)
 LAST_LINES = 30
 
 
@@ -117,6 +119,9 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     if part == FIRST_HOUR:
         given = {name: getattr(arguments, name) for name in ("model", "dataset", "iterations", "device")}
         command = ["benchmarks.first_hour", *(f"--{name}={value}" for name, value in given.items() if value)]
+    elif part == BESIDE_TRL:
+        given = {name: getattr(arguments, name) for name in ("model", "device")}
+        command = ["benchmarks.versus_trl.with_vllm", *(f"--{name}={value}" for name, value in given.items() if value)]
     elif part in TESTS:
         command = ["pytest", "-q", *TESTS[part]]
     elif part in JOBS:

@@ -12,11 +12,15 @@ from typing import Any
 _GANG = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
 
 
+class TrlError(RuntimeError):
+    """TRL's process failed, and has printed why."""
+
+
 @contextmanager
-def trl(job: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
-    """A TRL process that trains on a job file."""
+def trl(job: Path, *arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]]:
+    """A TRL process that trains on a job file, with these further environment variables."""
     inherited = {name: value for name, value in os.environ.items() if name not in _GANG}  # not our learner's group
-    environment = inherited | {"TRL_EXPERIMENTAL_SILENCE": "1"}
+    environment = inherited | {"TRL_EXPERIMENTAL_SILENCE": "1"} | variables
     command = [sys.executable, "-m", "benchmarks.versus_trl.trainer", str(job), *arguments]
     with subprocess.Popen(
         command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -24,7 +28,7 @@ def trl(job: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
         yield process
         process.communicate()  # it still writes logs, and fails if nobody reads them
     if process.returncode:
-        raise RuntimeError(f"TRL ended with exit code {process.returncode}")
+        raise TrlError(f"TRL ended with exit code {process.returncode}")
 
 
 def lines(process: subprocess.Popen[str]) -> Iterator[dict[str, Any]]:

@@ -1,10 +1,10 @@
 """Runs TRL's GRPOTrainer with a job file's policy, data and hyperparameters. Started by benchmarks.versus_trl.
 
-    python -m benchmarks.versus_trl.trainer JOB.yaml --iterations N [--samples FILE]
+    python -m benchmarks.versus_trl.trainer JOB.yaml --iterations N [--vllm] [--samples FILE]
 
-Settings are those that are faster here than TRL's defaults. It generates with transformers, which is faster than a
-vLLM server for the examples' small models, and makes one optimiser step per mini-batch. Prints a JSON line for each
-iteration. With `--samples` it trains on the samples in that file whenever it receives a line on its input.
+Settings are those that are faster here than TRL's defaults. It uses a GPU if the job's learner has one, generates with
+transformers or with `--vllm` in its own process, and makes one optimiser step per mini-batch. Prints a JSON line for
+each iteration. With `--samples` it trains on the samples in that file whenever it receives a line on its input.
 """
 
 import argparse
@@ -28,8 +28,10 @@ from tests.support.lab.sampler import Sampler
 from tests.support.lab.server import SamplerServer
 from transformers import AutoTokenizer, TrainerCallback
 from trl import GRPOConfig, GRPOTrainer
+from trl.generation import vllm_generation
 from trl.trainer import grpo_trainer
 
+from gvm_api import resolved
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, LoraSpec
 from gvm_tasks.datatypes.samples import Group
@@ -52,7 +54,9 @@ class Instant(NamedTuple):
 
     @classmethod
     def now(cls) -> Instant:
-        """The current moment."""
+        """The current moment, once a GPU has done its work."""
+        if torch.cuda.is_initialized():
+            torch.cuda.synchronize()
         return cls(time.perf_counter(), time.process_time())
 
     def since(self, earlier: Instant) -> dict[str, float]:
@@ -122,7 +126,7 @@ def peft_config(lora: LoraSpec | None) -> LoraConfig | None:
     return LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=layers, task_type="CAUSAL_LM")
 
 
-def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *, on_policy: bool) -> GRPOConfig:
+def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *, on_policy: bool) -> dict[str, Any]:
     """The job's hyperparameters by their names in TRL. Its loss is Dr. GRPO's if the job's is, or else TRL's default.
 
     Args:
@@ -134,13 +138,15 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *,
     mini_batch = algorithm.prompts_per_iteration * width // updates
     if micro_batches < 1 or mini_batch % micro_batches:
         sys.exit(f"--micro-batches is {micro_batches}; use a divisor of the {mini_batch} samples of an update")
-    is_bfloat16 = spec.model.dtype == "bfloat16"
+    on_gpu = learner.resources.num_gpus > 0
+    is_bfloat16 = resolved.dtype(spec.model, on_gpu=on_gpu) == "bfloat16"
+    has_master_weights = on_gpu and spec.model.lora is None
     ends = sorted(end_tokens(AutoTokenizer.from_pretrained(spec.model.path), spec.rollout.stop))
-    return GRPOConfig(
+    return dict(
         output_dir=folder,
-        use_cpu=True,
+        use_cpu=not on_gpu,
         bf16=is_bfloat16,
-        model_init_kwargs={"dtype": "bfloat16" if is_bfloat16 else "float32"},
+        model_init_kwargs={"dtype": "bfloat16" if is_bfloat16 and not has_master_weights else "float32"},
         max_steps=iterations * updates,
         per_device_train_batch_size=mini_batch // micro_batches,
         gradient_accumulation_steps=micro_batches,
@@ -166,6 +172,17 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *,
         report_to="none",
         disable_tqdm=True,
     )
+
+
+def with_vllm(spec: JobSpec, training: PromptSet) -> dict[str, Any]:
+    """The settings for sampling with vLLM. TRL only expects it on GPUs, so on CPUs this also changes its arguments."""
+    if not spec.learner.resources.num_gpus:
+        llm, dtype = vllm_generation.LLM, resolved.dtype(spec.model, on_gpu=False)
+        executor = "vllm.v1.executor.uniproc_executor.UniProcExecutor"
+        on_cpus = {"dtype": dtype, "distributed_executor_backend": executor, "enforce_eager": True}
+        vllm_generation.LLM = lambda **given: llm(**given | on_cpus, enable_chunked_prefill=False)
+    longest = max(len(prompt.token_ids) for prompt in training.prompts) + spec.rollout.max_response_tokens
+    return {"use_vllm": True, "vllm_mode": "colocate", "vllm_max_model_length": longest + 1}
 
 
 async def accuracies(spec: JobSpec, held_out: PromptSet, policies: list[dict[str, torch.Tensor]]) -> list[float]:
@@ -204,6 +221,8 @@ def main() -> None:
     parser.add_argument("--every", type=int, default=0, help="iterations between evaluations, which take no time")
     parser.add_argument("--micro-batches", type=int, default=1, help="per update")
     parser.add_argument("--on-policy", action="store_true", help="generate before each update")
+    parser.add_argument("--vllm", action="store_true", help="generate with vLLM")
+    parser.add_argument("--config", type=json.loads, default={}, help="further arguments of GRPOConfig, as JSON")
     parser.add_argument("--samples", type=Path)
     parser.add_argument("--save", type=Path, help="folder for the trained model, with its adapter merged")
     options = parser.parse_args()
@@ -234,10 +253,13 @@ def main() -> None:
         grpo_trainer.shuffle_sequence_dict = lambda batch: batch
     recorder = Recorder(spec.algorithm.updates_per_iteration, options.every)
     with tempfile.TemporaryDirectory() as folder:
+        config = settings(spec, folder, options.iterations, options.micro_batches, on_policy=options.on_policy)
+        config |= with_vllm(spec, training) if options.vllm else {}
+        config["model_init_kwargs"] |= options.config.pop("model_init_kwargs", {})
         recorder.trainer = TimedTrainer(
             model=spec.model.path,
             reward_funcs=verdicts,
-            args=settings(spec, folder, options.iterations, options.micro_batches, on_policy=options.on_policy),
+            args=GRPOConfig(**config | options.config),
             peft_config=peft_config(spec.model.lora),
             train_dataset=Dataset.from_list(rows),
             processing_class=tokenizer,

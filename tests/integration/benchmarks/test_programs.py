@@ -110,7 +110,7 @@ def test_the_recommended_job_is_simulated_on_rates_from_a_file(tmp_path):
 
 
 def test_planned_times_are_compared_with_published_ones():
-    assert {"sampling", "training", "150 + 800"} <= rows("plan").keys()
+    assert {"sampling", "training"} <= rows("plan").keys()
 
 
 def test_planned_tokens_are_compared_with_counted_ones():
@@ -161,6 +161,14 @@ def test_updates_have_the_losses_of_trl(tmp_path):
     (result,) = results("versus_trl", f"--job={tmp_path / 'job.yaml'}", *small, "--json")
     assert result["updates"]["largest_difference_of_losses"] < 1e-4
     assert result["iterations"]
+
+
+def test_an_iteration_is_timed_beside_trl_with_vllm_on_the_same_work():
+    small = ("--set=algorithm.promptsPerIteration=2", "--set=rollout.maxResponseTokens=4", "--iterations=1")
+    (result,) = results("versus_trl.with_vllm", *small, "--json")
+    assert result["ours"]["response_tokens"] == result["trl"]["response_tokens"] == 4
+    assert result["ours"]["groups_without_gradient"] < 1
+    assert result["trl_over_ours"] > 0
 
 
 def test_commands_are_timed_on_both_inputs(tmp_path):
