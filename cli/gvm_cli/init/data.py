@@ -211,7 +211,7 @@ def _other_splits(training: Problems, notes: list[str]) -> Iterator[tuple[Proble
         if problems.rows.files == training.rows.files:
             continue
         if (answer := placeholder_answer(problems, training)) is not None:
-            notes.append(f"The split {split} is not evaluated on, because all its answers are {quoted(answer, 40)}.")
+            notes.append(f"The split {split} is not evaluated on, because {quoted(answer, 40)} hides its answers.")
             continue
         yield problems, num_rows
         return

@@ -355,7 +355,7 @@ def test_a_split_of_placeholders_is_not_evaluated_on(placeholder):
     write(lambda at: {"question": f"What is {at + 50} mod 2?", "answer": placeholder}, "parity/test.jsonl")
     result = init("--dataset=parity")
     assert [each.data.split for each in read_problems(written(result)).evaluation.values()] == ["train"]
-    assert f"The split test is not evaluated on, because all its answers are '{placeholder}'." in result.stdout
+    assert f"The split test is not evaluated on, because '{placeholder}' hides its answers." in result.stdout
 
 
 @pytest.mark.parametrize(

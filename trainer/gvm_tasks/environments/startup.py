@@ -26,7 +26,7 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     field = "agent" if environment.agent else "class" if environment.class_ else "tools"
     name = environment.agent or environment.class_ or ", ".join(environment.tools)
     try:
-        async with workers.acquire(once=True) as worker:
+        async with workers.acquire() as worker:
             seconds = environment.step_timeout_seconds + _IMPORT_SECONDS
             description = hosted.Description(*await worker.call("describe", seconds=seconds))
     except CallError as error:

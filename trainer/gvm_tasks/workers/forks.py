@@ -48,7 +48,7 @@ class Forks:
         self._all: set[Worker] = set()
 
     @asynccontextmanager
-    async def acquire(self, *, once: bool = True) -> AsyncIterator[Worker]:  # noqa: ARG002
+    async def acquire(self) -> AsyncIterator[Worker]:
         """A worker for this block. It is killed afterwards.
 
         Raises:

@@ -5,15 +5,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from cluster_in_memory import new_job
-from drawn_samples import rollout_of
+from drawn_samples import named, rollout_of
 from featured_records import MESSAGES
 from typer.testing import CliRunner
 
 from gvm_allocator.live.run_record import RunRecord
 from gvm_cli.main import app
+from gvm_cli.records.sample_query import Query
+from gvm_cli.records.samples import find
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
 from gvm_trainer.records.run_writer import Records
-from gvm_trainer.records.sample_rows import preview_rows, sample_rows
+from gvm_trainer.records.sample_rows import preview_rows, sample_rows, write_parquet
 
 
 def sample(prompt_id: str, index: int, outcome: Outcome, text: str = "4") -> Rollout:
@@ -107,3 +109,12 @@ def test_gvm_samples_prints_and_finds_the_episodes_that_were_written(tmp_path: P
     assert (rows[0]["reward_parts"], rows[0]["source"]) == ({"right": 1.0}, "math")
     assert "plain" in printed("--search", "plain")
     assert "plain" not in printed("--source", "math")
+
+
+def test_the_outcome_error_also_finds_a_sample_that_was_penalised_for_one(tmp_path) -> None:
+    messages = {"accepted": "", "rejected": "f raised KeyError", "error": "f returned nan", "timeout": "f took longer"}
+    rollouts = [replace(sample("a", at, outcome), message=messages[outcome]) for at, outcome in enumerate(messages)]
+    group = Group(prompt=named("a"), rollouts=(*rollouts, sample("a", 4, "rejected")))
+    write_parquet(file := tmp_path / "1.parquet", 1, [group])
+    rows = find(tmp_path, {1: file}, Query(outcome="error"), ("error",))
+    assert [row["error"] for row in rows] == ["f raised KeyError", "f returned nan"]

@@ -144,7 +144,7 @@ def test_episodes_are_compared_without_failed_ones_and_share_a_single_worker():
             policies = [Scripted(tokenizer, turns) for turns in scripts]
             return await environment.group(prompt_of(tokenizer), policies, seed=0)
 
-    assert [rollout.reward for rollout in asyncio.run(play())] == [1 / 8, None, 0, 3 / 8]
+    assert [rollout.reward for rollout in asyncio.run(play())] == [1 / 12, None, 0, 3 / 12]
 
 
 class PrefersShort(BaseHTTPRequestHandler):

@@ -125,6 +125,9 @@ def test_samples_without_a_verdict_get_a_warning_with_their_share_and_the_reason
     assert iteration_warnings(line(4, **counts, **why, num_errors=30, num_timeouts=2), warned) == [
         "warning: 12 % of the samples were not judged: my_rewards:score raised ValueError: no digits in 'seven'"
     ]
+    assert iteration_warnings(line(4, **counts, **why, num_errors=32), [line(3, **counts, **why, num_errors=1)]) == [
+        "warning: 12 % of the samples were not judged"
+    ]
     assert iteration_warnings(line(4, **counts, num_timeouts=1), warned) == [
         "warning: 0.4 % of the samples were not judged"
     ]

@@ -40,6 +40,7 @@ FAULTS = [
     (OWN_REWARD, NEAR_MISSES | {"reward_mean": 0.02}, ["RightAnswersRejected"], "rejects responses that look correct"),
     (GRPO, {"accepted": 0.1, "causes": {"no_match": 0.8}}, ["NoAnswerFound"], "Correct reward.pattern"),
     (GRPO, {"num_errors": 32}, ["ManyUnjudged"], "50 % of 192 responses"),
+    (GRPO, {"num_penalised": 32}, ["ManyUnjudged"], "96 of them were trained on as wrong"),
 ]
 
 
