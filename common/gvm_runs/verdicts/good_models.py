@@ -188,7 +188,9 @@ class GoodModels:
         at = max(at for at in self._scores if at <= iteration)
         score = self._scores[at]
         for start in filter(None, (self._scores[0], score_before_sft(self._evaluated, name))):
-            if is_clearly_worse(score, start, metric):
+            # A few prompts cannot show that alone, but they can together with the training samples.
+            has_lost_all = at > 0 and score.accuracy == 0 < (start.accuracy or 0) and self._solves_nothing(at)
+            if has_lost_all or is_clearly_worse(score, start, metric):
                 when = f"iteration {at:,}" if at else "SFT"
                 return (
                     f"training has made the model worse: its {score.label(metric)} on {name} fell from "
@@ -233,6 +235,10 @@ class GoodModels:
         saved = [line for line in self._evaluated if line.iteration <= max(checkpoints, default=0)]
         best = best_of(saved, self._spec.evaluation)
         return None if best is None else best.latest_among(checkpoints)
+
+    def _solves_nothing(self, iteration: int) -> bool:
+        ends = (curve.end_of_successes(is_repeated=False) for curve in self._curves)
+        return any(end.best[-1].iteration <= iteration for end in ends if end)
 
     def _is_unusable(self, iteration: int) -> bool:
         return bool((iteration and self.lack_of_update) or self.shortfall(iteration))

@@ -58,7 +58,10 @@ class TrainingCurve:
     @cached_property
     def fall(self) -> Decline | None:
         """The large fall that holds at the end, unless the choice of prompts or the mixture explains it."""
-        if not self.spec.algorithm.trains_on_reward or (decline := self._decline() or self._end_of_successes()) is None:
+        if (
+            not self.spec.algorithm.trains_on_reward
+            or (decline := self._decline() or self.end_of_successes(is_repeated=True)) is None
+        ):
             return None
         by_iteration = {line.iteration: line for line in self.lines}
         best, newest = ([by_iteration[point.iteration] for point in stretch] for stretch in decline)
@@ -137,10 +140,11 @@ class TrainingCurve:
         share = self.spec.allocation.exploration
         return find_decline([at._replace(num_prompts=math.ceil(share * at.num_prompts) or 1) for at in self.points])
 
-    def _end_of_successes(self) -> Decline | None:
+    def end_of_successes(self, *, is_repeated: bool) -> Decline | None:
         """Successes that were common and have stopped for good. With few prompts, their count says more than a mean.
 
-        For example, if 3 of 18 responses are accepted in the first iteration, it takes nine iterations without any.
+        For example, if 3 of 18 responses are accepted in the first iteration, it takes four iterations without any.
+        It takes nine if the test `is_repeated` after every iteration, because each success then begins another.
         """
         end = max((at for at, line in enumerate(self.lines, 1) if line.accept_rate != 0), default=0)
         before, decline = self.lines[:end], Decline(self.points[:end], self.points[end:])
@@ -152,8 +156,8 @@ class TrainingCurve:
             for line, point in zip(before, decline.best, strict=True)
         )
         share = sum(line.num_judged for line in before) / sum(line.num_judged for line in self.lines)
-        # Each further success begins another test.
-        return decline if num_successes >= 2 and share**num_successes * num_successes**2 < _CHANCE else None
+        chance = share**num_successes * (num_successes**2 if is_repeated else 1)
+        return decline if num_successes >= 2 and chance < _CHANCE else None
 
     def _last_with_enough_evidence(self, good: Sequence[IterationRecord]) -> IterationRecord:
         """The newest of these records for which enough prompts speak, in it and in the later ones.

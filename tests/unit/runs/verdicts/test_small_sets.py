@@ -59,6 +59,8 @@ def test_ten_rows_are_enough_to_see_that_successes_have_stopped():
     lines = [iteration(0, **evaluated), iteration(1, accepted=3 / 18, prompts=9, samples=2)]
     lines += iterations(9, first=2, accepted=0.0, prompts=9, samples=2, **evaluated)
     assert [GoodModels(SPEC, lines[:end]).ends_run for end in (6, 11)] == [False, True]
+    lines[0] = iteration(0, eval=scores(1.0, num_prompts=1))
+    assert [GoodModels(SPEC, lines[: end + 1]).best([end]) for end in (2, 5)] == [2, None]
 
 
 @pytest.mark.parametrize(("set_size", "most_stopped"), [(10, 5), (32, 1), (256, 0)])
