@@ -758,7 +758,7 @@ def test_a_collapse_is_no_success_and_nothing_of_it_is_left_after_going_back(run
         assert (page.inner_text("#phase"), page.inner_text("#stage")) == ("Collapsed", "Stopped: the model collapsed")
         learner.say("Succeeded", hasNoGoodModel=True, **ended)
         expect(page, "#phase", "Failed")
-        expect(page, "#findings", "the model has collapsed")
+        expect(page, "#findings", "The model has collapsed")
         page.locator("#list [role=option]").first.click()
 
         asked = Rewind(id="again", iteration=0).added_to(load_job(run.folder / "job.yaml"))

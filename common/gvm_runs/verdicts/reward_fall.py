@@ -148,7 +148,9 @@ class TrainingCurve:
         """
         end = max((at for at, line in enumerate(self.lines, 1) if line.accept_rate != 0), default=0)
         before, decline = self.lines[:end], Decline(self.points[:end], self.points[end:])
-        if not all(decline) or decline.size <= 0 or (accept_rate(before) or 0.0) < RARELY_ACCEPTED:
+        if not before or len(decline.newest) < 2:  # one may be a bad batch
+            return None
+        if decline.size <= 0 or (accept_rate(before) or 0.0) < RARELY_ACCEPTED:
             return None
         # Responses to the same prompt are taken to have a correlation of a half.
         num_successes = sum(

@@ -54,6 +54,10 @@ def test_a_healthy_run_with_a_noisy_reward_goes_on_and_keeps_its_best_model(set_
         assert models.best(checkpoints) is not None
 
 
+def test_one_batch_without_a_success_is_no_fall():
+    assert GoodModels(SPEC, [*iterations(6, accepted=0.8), iteration(7, accepted=0.0)]).falling is None
+
+
 def test_ten_rows_are_enough_to_see_that_successes_have_stopped():
     evaluated = {"eval": scores(0.0, num_prompts=1)}
     lines = [iteration(0, **evaluated), iteration(1, accepted=3 / 18, prompts=9, samples=2)]
