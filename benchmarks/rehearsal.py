@@ -89,7 +89,6 @@ def written_out(file: Path) -> dict[str, Any]:
     """A job file that states its derived defaults, so that it keeps them on other hardware and with other sizes."""
     job, spec = read_job(file), load_job(file).spec
     paths = [path for path in defaults.unset(spec) if path != "algorithm.samplesPerIteration"]
-    paths += ["learner.processesPerNode", "dataset.maxPromptTokens"]  # init leaves them out if they are the defaults
     set_fields(job["spec"], {path: value_at(spec, path) for path in paths})
     job["spec"]["algorithm"].pop("samplesPerIteration", None)
     return job

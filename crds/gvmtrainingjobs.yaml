@@ -1773,7 +1773,7 @@ spec:
                     maximum: 1024
                   processesPerNode:
                     type: integer
-                    description: 'Processes per pod: one for each of its GPUs.'
+                    description: 'Processes per pod. Unset: one for each of its GPUs, or 1.'
                     minimum: 1
                     maximum: 64
                   zeroStage:
@@ -2562,8 +2562,8 @@ spec:
             - rule: '!((has(self.weightSync.backend)&&self.weightSync.backend==''nccl'')&&double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in
                 [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims))<1.0)'
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
-            - rule: '!(0.0<double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims))&&(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
-                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims)))!=(double((has(self.learner.processesPerNode)?self.learner.processesPerNode:1))))'
+            - rule: '!(has(self.learner.processesPerNode)&&!(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()+size(self.learner.resources.claims))
+                in [0.0,double((has(self.learner.processesPerNode)?self.learner.processesPerNode:1))]))'
               message: 'learner.processesPerNode does not match the GPUs in learner.resources; run one process per GPU: set processesPerNode: their number'
             - rule: '!(has(self.learner.offloadActivations)&&self.learner.offloadActivations&&has(self.learner.gradientCheckpointing)&&!(self.learner.gradientCheckpointing))'
               message: 'learner.offloadActivations true needs learner.gradientCheckpointing, whose saved inputs it moves; set gradientCheckpointing: true'
@@ -2887,6 +2887,12 @@ spec:
                   spentSeconds:
                     type: integer
                     description: Execution time of the replaced Workloads.
+              convertedFields:
+                type: array
+                description: Retired settings that an earlier release accepted, and that are converted.
+                items:
+                  type: string
+                x-kubernetes-list-type: atomic
               lostFields:
                 type: array
                 description: Fields that the job has lost in a rollback of the operator.
@@ -3195,7 +3201,7 @@ spec:
           message: 'spec.learner.podTemplate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.replicas)?self.spec.learner.replicas:1)==(has(oldSelf.spec.learner.replicas)?oldSelf.spec.learner.replicas:1)'
           message: 'spec.learner.replicas cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.processesPerNode)?self.spec.learner.processesPerNode:1)==(has(oldSelf.spec.learner.processesPerNode)?oldSelf.spec.learner.processesPerNode:1)'
+        - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.learner.processesPerNode)||has(oldSelf.spec.learner.processesPerNode)&&self.spec.learner.processesPerNode==oldSelf.spec.learner.processesPerNode)'
           message: 'spec.learner.processesPerNode cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.zeroStage)?self.spec.learner.zeroStage:2)==(has(oldSelf.spec.learner.zeroStage)?oldSelf.spec.learner.zeroStage:2)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'

@@ -19,7 +19,7 @@ from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.job_file.written_out import as_it_was_written
 from gvm_api.migrations import filled_in, new_jobs
 from gvm_api.migrations import jobs as recorded
-from gvm_api.migrations.continuing import continuing
+from gvm_api.migrations.continuing import continuing, limitations
 from gvm_api.migrations.retired import found_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, defaults
 from gvm_api.text import decode
@@ -72,10 +72,11 @@ def load_with_warnings(
         InvalidJobError: as for `load_job`.
     """
     manifest = _manifest(_text(path), source=str(path), is_recorded=False)
+    limited = [] if started is None else list(limitations(manifest))
     manifest = with_overrides(manifest if started is None else continuing(manifest, started), overrides)
     manifest, raised = with_larger_micro_batch(manifest, overrides)
     job = validate_job(manifest)
-    return job, [*override_warnings(overrides), *raised, *job_warnings(job, manifest)]
+    return job, [*override_warnings(overrides), *limited, *raised, *job_warnings(job, manifest)]
 
 
 def recorded_manifest(path: Path) -> dict[str, Any]:

@@ -345,6 +345,9 @@ class JobStatus(Contract):
     queue: QueueStatus | None = UNSET
     """Set if the operator uses Kueue."""
 
+    converted_fields: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """Retired settings that an earlier release accepted, and that are converted."""
+
     lost_fields: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
     """Fields that the job has lost in a rollback of the operator."""
 

@@ -9,7 +9,7 @@ from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import Change, differences
 from gvm_api.job_file.copies import is_hidden
-from gvm_api.job_file.kept import check_fits, resolve
+from gvm_api.job_file.resolution import check_fits, resolve
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.migrations.continuing import is_succession
 from gvm_api.spec import GVMTrainingJob, JobSpec

@@ -18,9 +18,9 @@ data:
       namespace: default
       annotations:
         gvm.rlhflow.dev/derived: algorithm.samplesPerIteration algorithm.maxStaleness
-          algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency learner.warmupSteps
-          learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
-          learner.stopOnCollapse storage.size runPolicy.restartAfterSilenceSeconds
+          algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency learner.processesPerNode
+          learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold
+          evaluation.metric learner.stopOnCollapse storage.size runPolicy.restartAfterSilenceSeconds
         gvm.rlhflow.dev/chosen: rollout.replicas learner.zeroStage evaluation.everyIterations
           storage.claimRetentionPolicy storage.checkpointEveryIterations
     spec:

@@ -112,7 +112,7 @@ BAD: list[tuple[Changes, str, str]] = [
     ({**COLOCATED, "spec/learner/zeroStage": 3}, "spec", "rollout.colocate works only with"),
     ({**COLOCATED, "spec/weightSync/backend": "nccl"}, "spec", "rollout.colocate puts servers and learner on the same"),
     (
-        {"spec/learner/resources/claims": [{"name": "a"}, {"name": "b"}]},
+        {"spec/learner/resources/claims": [{"name": "a"}, {"name": "b"}], "spec/learner/processesPerNode": 1},
         "spec",
         "processesPerNode does not match",
     ),
@@ -311,7 +311,11 @@ BAD: list[tuple[Changes, str, str]] = [
         "needs learner.gradientCheckpointing",
     ),
     ({"spec/learner/offload": "all"}, "spec", "offload all needs learner.zeroStage 3"),
-    ({"spec/learner/resources/limits": {"nvidia.com/gpu": "8"}}, "spec", "processesPerNode does not match"),
+    (
+        {"spec/learner/resources/limits": {"nvidia.com/gpu": "8"}, "spec/learner/processesPerNode": 1},
+        "spec",
+        "processesPerNode does not match",
+    ),
     (
         {"spec/learner": {"resources": {"limits": {"nvidia.com/gpu": 2, "amd.com/gpu": 2}}, "processesPerNode": 2}},
         "spec",
@@ -438,6 +442,7 @@ GOOD_CHANGES: list[Changes] = [
         "spec/rollout/resources": {"claims": [{"name": "gpu", "request": "one"}]},
         "spec/learner/resources": {"limits": {"nvidia.com/mig-3g.40gb": 1}},
     },
+    {"spec/learner/resources/limits": {"nvidia.com/gpu": 8}},
     {"spec/learner": {"processesPerNode": 2, "resources": {"claims": [{"name": "a"}, {"name": "b"}]}}},
     COLOCATED,
     {"spec/rollout/colocate": True},

@@ -24,7 +24,6 @@ _COMMENTS = {
     "rollout.replicas": "vLLM servers",
     "rollout.colocate": "servers and learner use the same GPUs",
     "learner.replicas": "nodes",
-    "learner.processesPerNode": "one per GPU",
     "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
     "learner.gradientCheckpointing": "true saves memory, and costs time",
     "learner.podTemplate": "time to finish the updates and write a checkpoint when stopped",

@@ -15,7 +15,7 @@ from gvm_api import yaml_format
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
-from gvm_api.job_file.kept import check_fits, resolve
+from gvm_api.job_file.resolution import check_fits, resolve
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob

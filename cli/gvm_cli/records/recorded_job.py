@@ -22,6 +22,8 @@ def with_changes(job: GVMTrainingJob, overrides: Sequence[str] | None) -> GVMTra
         InvalidJobError: the changes make it invalid.
     """
     recorded = job.model_dump(mode="json", exclude_none=True, exclude={"status"})
+    if job.spec.learner.resources.num_gpus == job.spec.learner.processes_per_node:  # also if their number changes
+        del recorded["spec"]["learner"]["processesPerNode"]
     changed = with_overrides(recorded, overrides or ())
     tolerated = _problems(recorded)
     if problems := [problem for problem in _problems(changed) if problem not in tolerated]:

@@ -8,7 +8,7 @@ import typer
 
 from gvm_api.errors import RetiredError
 from gvm_api.job_file.changes import Change, as_in_job
-from gvm_api.job_file.kept import kept_settings
+from gvm_api.job_file.resolution import kept_settings
 from gvm_api.load import InvalidJobError, one_line, recorded_manifest, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.paths import with_value

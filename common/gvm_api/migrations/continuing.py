@@ -1,6 +1,7 @@
 """A run that began with a retired field or value: what it continues with, and what it is said to have had."""
 
 import copy
+from collections.abc import Iterator
 from typing import Any
 
 from gvm_api.errors import SpecError, SpecProblem
@@ -46,10 +47,14 @@ def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> lis
             new = ", ".join(f"{name}: {section[name]}" for name in changed)
             way = f"with {new:.200}" if new else "without it"
             warnings.append(SpecProblem(error.field, f"{error.reason}, so the run continues {way}"))
-    for error in (*staleness.refusals(spec), *first_release.refusals(spec)):
+    return [*warnings, *limitations(manifest)]
+
+
+def limitations(manifest: dict[str, Any]) -> Iterator[str]:
+    """A warning for each value that is lowered or replaced, because only an earlier release could run with it."""
+    for error in (*staleness.refusals(manifest.get("spec")), *first_release.refusals(manifest.get("spec"))):
         limited = found_at(upgraded_manifest(manifest), error.field)
-        warnings.append(SpecProblem(error.field, f"{error.reason}, so the run continues with {limited}"))
-    return warnings
+        yield SpecProblem(error.field, f"{error.reason}, so the run continues with {limited}")
 
 
 def with_retired_values(job: GVMTrainingJob, recorded: Spec) -> GVMTrainingJob:

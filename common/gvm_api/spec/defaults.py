@@ -1,7 +1,7 @@
 """The defaults that follow from the rest of a job, so that the smallest job is the one that we recommend. Pure.
 
-The API server fills in none of them, and a run records them when it starts: `migrations.jobs` keeps them from then
-on. docs/tuning.md lists them, and docs/convergence.md has the evidence for the method.
+A run records them when it starts, and `job_file.resolution` keeps them from then on.
+docs/tuning.md lists them, and docs/convergence.md has the evidence for the method.
 """
 
 import math
@@ -13,6 +13,7 @@ from gvm_api.job_models import SCHEME
 from gvm_api.paths import is_stated, section_at, with_default
 from gvm_api.spec.data import EvaluationDataset
 from gvm_api.spec.policies import GROUP
+from gvm_api.spec.roles import MAX_PROCESSES
 from gvm_api.spec.training import MAX_PROMPTS
 
 if TYPE_CHECKING:
@@ -152,6 +153,7 @@ DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "algorithm.clipLow": lambda spec: 0.0003 if spec.algorithm.loss == "gspo" else 0.2,
     "algorithm.clipHigh": lambda spec: 0.0004 if spec.algorithm.loss == "gspo" else 0.2,
     "rollout.concurrency": lambda _: None,  # each server chooses, but a run that has recorded a number keeps it
+    "learner.processesPerNode": lambda spec: min(max(spec.learner.resources.num_gpus, 1), MAX_PROCESSES),
     "learner.learningRate": _learning_rate,
     "learner.warmupSteps": lambda spec: 10 if _on_gpus(spec) else 0,
     "learner.adamEpsilon": lambda spec: ADAM_EPSILON if _on_gpus(spec) else 1e-8,

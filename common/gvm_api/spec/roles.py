@@ -133,6 +133,7 @@ class RolloutSpec(PodSpec):
         return sizes
 
 
+MAX_PROCESSES = 64
 DecayRate = Annotated[float, Field(ge=0, lt=1)]
 
 
@@ -142,8 +143,8 @@ class LearnerSpec(PodSpec):
     replicas: Pods[Annotated[int, Field(ge=1, le=1024)]] = 1
     """Number of nodes, with one pod each."""
 
-    processes_per_node: Pods[Annotated[int, Field(ge=1, le=64)]] = 1
-    """Processes per pod: one for each of its GPUs."""
+    processes_per_node: Pods[Annotated[int, Field(ge=1, le=MAX_PROCESSES)]] = 1
+    """Processes per pod. Unset: one for each of its GPUs, or 1."""
 
     zero_stage: Pods[Literal[0, 1, 2, 3]] = 2
     """DeepSpeed ZeRO stage. 0: every GPU holds everything. 1: the optimiser state is split across GPUs. 2: gradients

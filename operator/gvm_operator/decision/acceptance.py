@@ -6,24 +6,26 @@ Pure. The CRD checks most of this on admission, but the cluster may be too old f
 than the rules.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
 from gvm_api import names
-from gvm_api.errors import refusals
-from gvm_api.job_file import changes, kept
+from gvm_api.errors import SpecError, SpecProblem, refusals
+from gvm_api.job_file import changes, resolution
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
-from gvm_api.migrations.continuing import continuing, successions
+from gvm_api.migrations.continuing import successions
+from gvm_api.paths import with_value
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
+from gvm_api.spec.defaults import DERIVED
 from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import unknown_keys
-from gvm_operator.decision import conditions, dropped_keys, kept_claim
+from gvm_operator.decision import claim_record, conversions, dropped_keys, kept_claim
 from gvm_operator.decision.observed import Manifest, Observed
 
 VALID = "the spec is valid"
@@ -62,9 +64,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        status = observed.status
-        was_accepted = started or status.start_time or conditions.is_true(status.conditions, conditions.ACCEPTED)
-        wanted = _validated(continuing(manifest, started) if was_accepted else manifest, started)
+        wanted = _validated(conversions.converted(observed, manifest, started), started)
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -83,24 +83,43 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(faults), 1000))
     if started is None:
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
-        return _accept_with_warnings(observed, wanted, manifest)
-    if wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
+    elif wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
-    wanted = kept.resolve(wanted, started)
-    allowed = changes.WHILE_SUSPENDED if wanted.spec.suspend or not observed.pod_controllers else Affects.NOTHING
-    worst = max(changes.differences(started.spec, wanted.spec), key=lambda change: change.affects, default=None)
-    if worst is None or worst.affects <= allowed:
-        return _accept_with_warnings(observed, wanted, manifest)
-    effective = wanted.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
+    job = resolution.resolve(wanted, started or claim_record.recorded_job(observed, wanted))
+    # A claim is only deleted with a job that says so itself.
+    job = with_value(job, "spec.storage.claimRetentionPolicy", wanted.spec.storage.claim_retention_policy)
+    refusal = _misfit(job, wanted, None) if started is None else _refusal_of_changes(observed, job, started)
+    return refusal or _accept_with_warnings(observed, job, manifest, written=wanted)
+
+
+def _refusal_of_changes(observed: Observed, job: GVMTrainingJob, started: GVMTrainingJob) -> Acceptance | None:
+    """Why a job that has started may not become this one. It then goes on with what may change at any time."""
+    worst = max(changes.differences(started.spec, job.spec), key=lambda change: change.affects, default=None)
+    if worst is None:
+        return None
+    effective = job.model_copy(update={"spec": changes.with_live_changes(started.spec, job.spec)})
+    if worst.affects <= (
+        changes.WHILE_SUSPENDED if job.spec.suspend or not observed.pod_controllers else Affects.NOTHING
+    ):
+        return _misfit(job, started, effective)
     refusal = changes.NEVER if worst.affects > changes.WHILE_SUSPENDED else changes.SUSPEND_FIRST
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
+
+
+def _misfit(job: GVMTrainingJob, valid: GVMTrainingJob, instead: GVMTrainingJob | None) -> Acceptance | None:
+    """The refusal of a job whose own values do not go with those that it keeps."""
+    try:
+        resolution.check_fits(job.spec, valid.spec)
+    except SpecError as error:
+        return Acceptance(job=instead, reason=INVALID_SPEC, message=one_line(str(error), 1000))
+    return None
 
 
 def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainingJob:
     """The job. One that goes on as it has started is not held to rules or defaults that have come since."""
     if started is not None:
         wanted = validate_job(manifest, is_recorded=True)
-        continued = kept.resolve(model_copy.with_copies(wanted), started)
+        continued = resolution.resolve(model_copy.with_copies(wanted), started)
         if all(change.affects is Affects.NOTHING for change in changes.differences(started.spec, continued.spec)):
             return wanted
     return validate_job(manifest)
@@ -144,12 +163,23 @@ def _is_suspended(spec: Manifest) -> bool:
     return any(isinstance(part, dict) and part.get("suspend") is True for part in (spec, spec.get("runPolicy")))
 
 
-def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
+def _accept_with_warnings(
+    observed: Observed, job: GVMTrainingJob, manifest: Manifest, *, written: GVMTrainingJob
+) -> Acceptance:
     warnings = [f"{text}, unless its learner is still of an earlier release" for text in successions(manifest, job)]
     warnings += [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
+    warnings += _kept_warnings(written, job)
     warnings += kept_claim.unapplied_settings(observed, job)
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))
     return _accepted(job, [*proved_faults(job.spec), *warnings, *training_warnings(job.spec)])
+
+
+def _kept_warnings(written: GVMTrainingJob, job: GVMTrainingJob) -> Iterator[str]:
+    """Whoever removes a field may expect its fixed default. Derived ones also differ after an upgrade."""
+    for change in resolution.kept_settings(written, job):
+        path = change.field.removeprefix("spec.")
+        if not any(f"{path}.".startswith(f"{derived}.") for derived in DERIVED):
+            yield SpecProblem(change.field, f"is unset, so it keeps the run's value ({change.values})")
 
 
 def _accepted(job: GVMTrainingJob, warnings: list[str]) -> Acceptance:

@@ -13,6 +13,8 @@ from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.placement import claims_by_role
 from gvm_operator.decision import (
     adoption,
+    claim_record,
+    conversions,
     ending,
     job_defaults,
     job_status,
@@ -66,8 +68,13 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     status = with_health(observed, decision.status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = job_status.with_images(status, job, operator.images)
-    status = status.model_copy(update={"claim_retention": retention.in_effect(observed)})
+    remembered = {
+        "claim_retention": retention.in_effect(observed),
+        "converted_fields": conversions.converted_fields(observed),
+    }
+    status = status.model_copy(update=remembered)
     retaining = retention.owner_update(observed, job, operator)
+    retaining += claim_record.update(observed, job) if job is not None else []
     releasing = server_release.actions(observed, job, decision.actions) if job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
     actions = (*retaining, *adoption.adoptions(observed), *removals, *releasing, *decision.actions)

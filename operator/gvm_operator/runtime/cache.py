@@ -9,7 +9,14 @@ from collections.abc import Collection, Iterable
 from gvm_api import names
 from gvm_api.base import Manifest
 from gvm_api.spec import KIND
-from gvm_operator.children.labels import IMAGE_ANNOTATION, JOB_LABEL, MANAGED_BY, READER_ANNOTATION, UID_LABEL
+from gvm_operator.children.labels import (
+    IMAGE_ANNOTATION,
+    JOB_LABEL,
+    MANAGED_BY,
+    READER_ANNOTATION,
+    SETTINGS_ANNOTATION,
+    UID_LABEL,
+)
 from gvm_operator.decision.observed import attempt_of, job_uid_in
 
 JobKey = tuple[str, str]
@@ -25,7 +32,7 @@ _SPEC_KEPT = {
     "Pod": ("nodeName",),
     "Workload": ("priorityClassRef", "priority", "queueName", "active", "maximumExecutionTimeSeconds"),
 }
-_ANNOTATIONS_KEPT = (IMAGE_ANNOTATION, READER_ANNOTATION)
+_ANNOTATIONS_KEPT = (IMAGE_ANNOTATION, READER_ANNOTATION, SETTINGS_ANNOTATION)
 _METADATA_DROPPED = ("managedFields", "annotations")
 
 

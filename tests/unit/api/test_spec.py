@@ -262,8 +262,8 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ),
     ("spec/learner/resources/limits", {"nvidia.com/gpu": "1k"}, "spec.learner.resources.limits", ("'1k'", "whole")),
     (
-        "spec/learner/resources/limits",
-        {"nvidia.com/gpu": 8},
+        "spec/learner",
+        {"processesPerNode": 1, "resources": {"limits": {"nvidia.com/gpu": 8}}},
         "spec.learner.processesPerNode",
         ("1 does not match the 8 GPUs", "set processesPerNode: 8"),
     ),

@@ -15,7 +15,7 @@ from tools.command_reference import reference
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_job, load_with_warnings, validate_job
-from gvm_api.spec.defaults import unset
+from gvm_api.spec.defaults import DERIVED, unset
 from gvm_cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[3]
@@ -73,6 +73,12 @@ def test_the_readme_shows_the_whole_first_job_which_has_at_most_ten_settings_and
     assert block == re.sub(r"\A(#.*\n)+", "", FIRST_JOB.read_text())
     assert num_settings(yaml.safe_load(block)["spec"]) <= 10
     assert {"algorithm.name", "algorithm.baseline", "allocation.policy"} <= set(unset(load_job(FIRST_JOB).spec))
+
+
+def test_the_manual_lists_every_derived_default() -> None:
+    section = (ROOT / "docs/tuning.md").read_text().partition("## Defaults\n")[2].partition("\n## ")[0]
+    first_cells = " ".join(re.findall(r"^\| (.*?) \|", section, flags=re.MULTILINE))
+    assert sorted(re.findall(r"`(.+?)`", first_cells)) == sorted(DERIVED)
 
 
 def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() -> None:

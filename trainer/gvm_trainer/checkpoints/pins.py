@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from gvm_api.job_file.kept import as_learner_continues
+from gvm_api.job_file.resolution import as_learner_continues
 from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.trial import TRIAL

@@ -14,7 +14,7 @@ from typing import Any
 from gvm_api import yaml_format
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.kept import as_learner_continues
+from gvm_api.job_file.resolution import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job, recorded_manifest
 from gvm_api.migrations.new_jobs import refusals
 from gvm_api.paths import with_value

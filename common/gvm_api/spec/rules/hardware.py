@@ -114,6 +114,10 @@ STORAGE = (
 _LONGEST = number("dataset.maxPromptTokens") + number("rollout.maxResponseTokens")
 _LEARNER_GPUS, _SERVER_GPUS = _num_gpus("learner"), _num_gpus("rollout")
 _ALL_SERVER_GPUS = number("rollout.replicas") * _SERVER_GPUS
+_HAS_A_PROCESS_PER_GPU = Expression(
+    lambda spec: spec.learner.resources.num_gpus in (0, spec.learner.processes_per_node),
+    f"{_LEARNER_GPUS.cel} in [0.0, double(self.learner.processesPerNode)]",
+)
 _NCCL = equals("weightSync.backend", "nccl")
 _SERVES_ADAPTER = has("model.lora") & equals("model.lora.serving", "adapter")
 _GIVEN_SECRET = Expression(
@@ -142,7 +146,7 @@ ACROSS_SECTIONS = (
         for role in ("rollout", "learner")
     ),
     Rule(
-        (_LEARNER_GPUS > 0) & _LEARNER_GPUS.differs(number("learner.processesPerNode")),
+        has("learner.processesPerNode") & ~_HAS_A_PROCESS_PER_GPU,
         "learner.processesPerNode",
         "<learner.processesPerNode> does not match the <learner.resources.numGpus> GPU<s|s> in learner.resources",
         "run one process per GPU: set processesPerNode: <learner.resources.numGpus|their number>",

@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
-from gvm_api.job_file.kept import check_fits, kept_settings, resolve
+from gvm_api.job_file.resolution import check_fits, kept_settings, resolve
 from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.outages import Outage

@@ -5,7 +5,7 @@ import json
 import pytest
 from health_records import PYTHON, job_spec
 
-from gvm_api.job_file.kept import resolve
+from gvm_api.job_file.resolution import resolve
 from gvm_api.job_file.reward_use import ignored_parts, undefined_correctness
 from gvm_api.load import parse_job
 from gvm_api.spec import API_VERSION, KIND
