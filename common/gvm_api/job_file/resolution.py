@@ -17,6 +17,7 @@ from pydantic import BaseModel
 
 from gvm_api.errors import SpecError
 from gvm_api.job_file.changes import Change, differences
+from gvm_api.job_file.copies import is_hidden
 from gvm_api.migrations import staleness
 from gvm_api.migrations.first_release import filled_in_later
 from gvm_api.paths import section_at, value_at, with_value
@@ -96,6 +97,8 @@ def _keeping(part: Any, recorded: Any, path: str, inherited: Affects | None) -> 
             kept[name] = _keeping(now, before, f"{place}.", affects)
         elif name in part.model_fields_set and now is not None:
             kept[name] = _keeping(now, before, place, affects)
+        elif is_hidden(before):  # the record is a copy, so the job has to state the value
+            continue
         elif place in defaults.DERIVED or not (place == "suspend" or _is_removed(now, before, affects)):
             kept[name] = before
     copy = part.model_copy(update=kept)

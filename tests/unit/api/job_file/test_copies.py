@@ -13,6 +13,7 @@ from job_cases import job_with
 
 from gvm_api.job_file import changes, copies
 from gvm_api.job_file.copies import may_be_same, public, texts_in
+from gvm_api.job_file.resolution import resolve
 from gvm_api.keys import HIDDEN, slow_digest
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec.affects import Affects
@@ -126,6 +127,14 @@ def test_only_the_form_of_a_key_excuses_a_change(field, before, now, is_same_run
     before, now = (job_of({}, **{f"spec/{field}": value}) for value in (before, now))
     for recorded in (before, public(before, salt=SALT)):
         assert (worst_change(recorded, now) <= changes.ON_RESUME) == is_same_run
+
+
+def test_a_job_never_takes_a_hidden_value_from_the_copy_that_it_continues():
+    stated = job_of({"rubric": "strict"}, **{"spec/dataset/systemPrompt": "Use secret=aabbaabb."})
+    copy, unset = validate_job(public(stated, salt=SALT), is_recorded=True), job_of({})
+    del unset["spec"]["reward"]["arguments"]
+    continued = resolve(validate_job(unset), copy).spec
+    assert (continued.reward.arguments, continued.dataset.system_prompt) == ({}, None)
 
 
 def test_addresses_headers_and_options_lose_their_keys_but_references_stay():
