@@ -63,9 +63,9 @@ def _other_scores(line: IterationRecord, *, by_reward: bool) -> Iterator[str]:
 def iteration_warnings(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
     """What went wrong in an iteration. Advice, a failure's message and what limits a score are said only once."""
     earlier = [record for record in earlier if record.iteration < line.iteration]
-    known = {
-        without_numbers(each.unjudged_message or "") for record in earlier for each in (record, *record.scores.values())
-    }
+    messages = [record.unjudged_message for record in earlier]
+    messages += [score.unjudged_message for record in earlier for score in record.scores.values()]
+    known = set(map(without_numbers, filter(None, messages)))
     unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
     unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
     warnings = [
