@@ -92,7 +92,7 @@ def measure(engine: Engine, case: str, *, num_tokens: int) -> dict[str, Any]:
             if on_gpu:
                 torch.cuda.synchronize()
             seconds = time.perf_counter() - start
-            rates.append(round(sum(stats.num_computed) / seconds))
+            rates.append(round(sum(stats.num_computed or ()) / seconds))
             shares.append(peak and round(Utilisation(operations, peak).mfu([(samples, stats)], seconds) or 0.0, 3))
     return {"case": case, "device": device, "tokens_per_second": rates[1:], "mfu": shares[1:]}
 

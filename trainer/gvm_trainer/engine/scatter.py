@@ -64,8 +64,7 @@ def scatter[Batch: TokenBatch](
         shares_prefixes: whether batches may have a `PrefixTree`. They get one if that saves enough work.
     """
     if not gang.is_leader:
-        collators, sizes = gang.scatter(None)
-        return Shard(collators=collators, sizes=sizes)
+        return gang.scatter(None)
     lengths = [sum(sequence.part_lengths) for sequence in sequences]
     separate = micro_batches(lengths, max_tokens, gang.size, width=width, is_padded=is_padded)
     shared = pack_groups(sequences, separate, max_tokens=max_tokens, width=width) if shares_prefixes else None
@@ -84,13 +83,12 @@ def scatter[Batch: TokenBatch](
     for indices in (indices for rank in shared or () for indices in rank):
         for i, length in zip(indices, computed_lengths([sequences[i] for i in indices]), strict=True):
             lengths[i] = length
-    parts = [
-        ([batch_maker(indices) for indices in rank], (max(map(num_tokens, rank)), length))
+    shards = [
+        Shard(collators=[batch_maker(indices) for indices in rank], sizes=(max(map(num_tokens, rank)), length))
         for rank, length in zip(ranks, longest, strict=True)
     ]
-    collators, sizes = gang.scatter(parts)
     order = [i for rank in ranks for indices in rank for i in indices or [-1]]
-    return Shard(collators=collators, order=order, num_computed=lengths, sizes=sizes)
+    return replace(gang.scatter(shards), order=order, num_computed=lengths)
 
 
 def _with_prefixes[Batch: TokenBatch](collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:

@@ -206,7 +206,7 @@ class TokenLogprobs(nn.Module):
         `cache` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
         them if it is wanted.
         """
-        outputs, maps, is_first = self.head(inputs), sketch and sketch.maps, part not in cache
+        outputs, maps, is_first = self.head(inputs), sketch.maps if sketch else None, part not in cache
         if outputs.dtype == torch.bfloat16 and divergence is None:
             if is_first:
                 with torch.no_grad():
@@ -221,7 +221,7 @@ class TokenLogprobs(nn.Module):
                 with torch.no_grad():
                     probs = log_probs.exp()
                     entropy = -(probs * log_probs).sum(dim=-1)
-                    residuals = maps and maps.sketch_residuals(probs, targets, self.transform.slope(logits))
+                    residuals = maps.sketch_residuals(probs, targets, self.transform.slope(logits)) if maps else None
                     cache[part] = HeadScores(scores[0].detach(), entropy, residuals)
             if divergence is not None:
                 scores.append(divergence(log_probs, part))
