@@ -10,7 +10,6 @@ from typing import Annotated
 import psutil
 import typer
 
-from gvm_api.errors import SpecError
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
@@ -98,7 +97,7 @@ def plan(
     the GPU's published peaks and the assumptions below, and GPU hours are given as the
     range that published runs justify. Nothing is started, and no weights are read. If
     the job does not fit, the command names the field that would make it fit, and exits
-    with 2.
+    with 2, as it does if the model cannot hold the job's sequences.
 
     For a job that requests no GPUs, it estimates memory and disk space on CPUs, and
     compares them with this machine's. The lengths then default to their limits.
@@ -126,6 +125,8 @@ def plan(
         return
     if spec.sft is not None:
         warn(["spec.sft: the time of its steps is not included"])
+    if spec.environment is not None:
+        warn(["spec.environment: the time of tools and agents, and of reading each turn's result, is not included"])
     default = default_assumptions(spec)
     noted_prompt = remembered.mean_tokens(job, remembered.PROMPT_TOKENS, limit=spec.dataset.max_prompt_tokens)
     noted_response = remembered.mean_tokens(job, remembered.RESPONSE_TOKENS, limit=spec.rollout.max_response_tokens)
@@ -189,10 +190,7 @@ def _fitted_to_its_data(spec: JobSpec) -> tuple[JobSpec, list[str]]:
 def _policy_shape(spec: JobSpec, folder: str | None) -> ModelShape:
     policy = spec.model if folder is None else ModelSpec(path=folder)
     configuration = read_configuration(policy)
-    try:
-        check_positions(spec.model_copy(update={"model": policy}), configuration)
-    except SpecError as error:
-        warn([f"the job would not start: {error}"])
+    check_positions(spec.model_copy(update={"model": policy}), configuration)
     return model_shape(configuration)
 
 

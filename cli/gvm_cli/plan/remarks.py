@@ -1,4 +1,4 @@
-"""What `gvm plan` and `gvm init` say about layers whose figures are uncertain. Pure."""
+"""What `gvm plan` and `gvm init` say about layers whose figures are uncertain, or that lack support. Pure."""
 
 from collections.abc import Iterator
 
@@ -7,7 +7,13 @@ from gvm_checks.plan.model_shape import ModelShape
 
 
 def unmeasured_remarks(spec: JobSpec, shape: ModelShape) -> Iterator[str]:
-    """A line for the model and for its teacher, if the plan has not measured their layers."""
+    """A line for the model and for its teacher, if the plan has not measured their layers, and one for experts."""
+    if shape.details.num_experts:
+        yield (
+            "This is a mixture of experts. The learner has no expert parallelism and no routing replay, so it is "
+            "slower than with a dense model, and may choose other experts than the servers did. Watch parity_mean_abs, "
+            "and consider algorithm.loss: gspo."
+        )
     for teacher in shape.auxiliary:
         if teacher.details.unmeasured_factor:
             yield (

@@ -205,15 +205,22 @@ def test_what_is_offloaded_must_fit_the_pod_s_memory(tmp_path: Path) -> None:
     assert remedy.endswith("set learner.offloadActivations: true and learner.resources.limits.memory: 829Gi")
 
 
-def test_sequences_that_the_model_cannot_hold_get_a_warning(tmp_path: Path) -> None:
+def test_sequences_that_the_model_cannot_hold_are_an_error(tmp_path: Path) -> None:
     job, other = str(write_job(tmp_path)), tmp_path / "short"
     other.mkdir()
     (other / "config.json").write_text(json.dumps(QWEN_1_5B | {"max_position_embeddings": 512}))
-    assert "would not start" not in planned(job).output
+    assert planned(job).exit_code == 0
     done = planned(job, "--model", str(other))
-    assert done.exit_code == 0, done.output
-    assert "the job would not start: spec.rollout.maxResponseTokens" in done.stderr
-    assert f"'{other}' supports only 512" in done.stderr
+    assert done.exit_code != 0
+    said = f"{done.stderr}{done.exception}"
+    assert "spec.rollout.maxResponseTokens" in said
+    assert f"'{other}' supports only 512" in said
+
+
+def test_the_plan_says_that_it_leaves_out_an_agents_time(tmp_path: Path) -> None:
+    job = str(write_job(tmp_path))
+    assert "spec.environment" not in planned(job).stderr
+    assert "the time of tools and agents" in planned(job, "--set", "environment.tools=[tools:add]").stderr
 
 
 def test_an_fp8_cache_holds_twice_the_sequences(tmp_path: Path) -> None:
@@ -292,7 +299,8 @@ def test_each_server_gets_the_whole_model_once(tmp_path: Path, changes: dict[str
 def test_gpus_that_servers_and_learner_share_count_once(tmp_path: Path) -> None:
     done = planned(str(write_job(tmp_path, rollout={"colocate": True})))
     assert "4 GPUs: learner and servers both stay in memory" in done.output
-    assert "sleeping server" in done.output
+    turns = {"colocate": True, "engineArgs": {"enable-sleep-mode": True}}
+    assert "sleeping server" in planned(str(write_job(tmp_path, rollout=turns))).output
 
 
 def test_copies_of_the_model_in_one_server_count_like_servers(tmp_path: Path) -> None:
@@ -530,7 +538,7 @@ def test_families_without_a_formula_are_planned(tmp_path: Path) -> None:
     file, shapes = write_job(tmp_path, model={"lora": {}}), {}
     for kind in ("gpt2", "qwen3_5", "olmoe", "mamba"):
         (tmp_path / "config.json").write_text(AutoConfig.for_model(kind).to_json_string())
-        done = planned(str(file), "--json")
+        done = planned(str(file), "--json", "--set=dataset.maxPromptTokens=512", "--set=rollout.maxResponseTokens=512")
         assert done.exit_code == 0, done.output
         shapes[kind] = json.loads(done.stdout)["model"]
     assert shapes["gpt2"]["num_parameters"] == 124_439_808
