@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
+from pydantic.alias_generators import to_camel
 
 from gvm_api import limits, yaml_format
 from gvm_api.base import IS_RECORDED, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import RetiredError, SpecError
+from gvm_api.job_file.missing_features import answer_to
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.job_file.written_out import as_it_was_written
@@ -306,9 +308,13 @@ def one_line(text: str, limit: int = _MAX_LINE) -> str:
 
 
 def suggestion(model: type[BaseModel], location: Sequence[str | int]) -> str:
-    """What to do about the unknown key at this location: use the nearest known field, or one from a list."""
+    """What to do about the unknown key at this location: use what replaces it, the nearest field, or one of a list."""
     section, name = _model_at(model, location[:-1]), str(location[-1])
     field_names = _fields(section)
+    if to_camel(name) in field_names:
+        return f"did you mean {to_camel(name)!r}?"
+    if answer := answer_to(name):
+        return answer
     subsections = {field.alias: section_of(field) for field in section.model_fields.values()}
     deeper = [
         f"{alias}.{name}" for alias, subsection in subsections.items() if subsection and name in _fields(subsection)

@@ -1,0 +1,41 @@
+"""Other trainers' settings get an answer, and misspellings still get a hint."""
+
+import re
+
+import pytest
+
+from gvm_api.job_file.missing_features import _ANSWERS
+from gvm_api.load import suggestion
+from gvm_api.paths import section_at
+from gvm_api.spec import JobSpec
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("algorithm.filter_groups", "no dynamic sampling"),
+        ("algorithm.entropyCoefficient", "no entropy bonus"),
+        ("learner.entropy_coeff", "no entropy bonus"),
+        ("critic", "no critic"),
+        ("algorithm.ppo_epochs", "used in one update"),
+        ("algorithm.numTrainEpochs", "not counted in epochs"),
+        ("learner.optim", "AdamW in 32 bits"),
+        ("learner.ulysses_sequence_parallel_size", "no sequence parallelism"),
+        ("learner.expertModelParallelSize", "no expert parallelism"),
+        ("algorithm.routerReplay", "no routing replay"),
+        ("rollout.topK", "evaluation.datasets can have topK"),
+        ("evaluation.datasets.top_k", "did you mean 'topK'?"),
+        ("algorithm.klCoeficient", "did you mean 'klCoefficient'?"),
+    ],
+)
+def test_an_unknown_setting_gets_the_answer_that_fits(path, expected):
+    assert expected in suggestion(JobSpec, path.split("."))
+
+
+def test_the_answers_name_only_fields_that_exist():
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, "sft": {"steps": 1}})
+    paths = re.findall(r"\b[a-z]+\.[a-z]\w+", " ".join(_ANSWERS.values()))
+    assert len(paths) > 10
+    for path in paths:
+        fields = type(section_at(spec, path)).model_fields
+        assert path.partition(".")[2] in {field.alias for field in fields.values()}, path
