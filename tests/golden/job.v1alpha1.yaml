@@ -237,6 +237,7 @@ spec:
       rewards: []
       temperature: 0.0
       topP: 1.0
+      topK: 20
       holdOut: 100
   storage:
     size: 1Ti

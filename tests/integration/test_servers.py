@@ -318,6 +318,14 @@ def test_greedy_samples_take_the_likeliest_token(servers: Servers) -> None:
     assert len(first.token_ids) <= 8
 
 
+def test_top_k_limits_the_tokens_that_are_drawn(servers: Servers) -> None:
+    def first_tokens(top_k: int | None) -> set[int]:
+        params = SamplingParams(max_tokens=1, temperature=2.0, top_k=top_k)
+        return {int(each.token_ids[0]) for each in draw(servers, servers.http, 64, params=params)}
+
+    assert len(first_tokens(1)) == 1 < len(first_tokens(None))
+
+
 @pytest.mark.parametrize("backend", ["http", "filesystem"])
 def test_a_sync_puts_the_learners_weights_in_place_under_their_version(
     servers: Servers, tmp_path: Path, backend: str

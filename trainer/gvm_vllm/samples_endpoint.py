@@ -203,6 +203,7 @@ def _sampling_params(call: Call, row: int) -> SamplingParams:
         max_tokens=call.limit(row),
         temperature=call.temperature,
         top_p=call.top_p,
+        top_k=call.top_k,
         stop_token_ids=call.stop_token_ids,
         stop=call.stop,
         logprobs=0,  # only the drawn token's own

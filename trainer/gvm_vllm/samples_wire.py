@@ -34,6 +34,8 @@ class Call(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     max_tokens: _Positive
     temperature: Annotated[float, msgspec.Meta(ge=0)]
     top_p: Annotated[float, msgspec.Meta(gt=0, le=1)]
+    top_k: _Natural = 0
+    """0 is no limit."""
     stop_token_ids: list[_Natural] = []
     stop: list[Annotated[str, msgspec.Meta(min_length=1)]] = []
     """Texts that end a response. The token that completes one is its last."""

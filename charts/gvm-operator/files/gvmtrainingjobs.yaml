@@ -2278,6 +2278,10 @@ spec:
                           maximum: 1
                           minimum: 0
                           exclusiveMinimum: true
+                        topK:
+                          type: integer
+                          description: 'Sample only from this many of the likeliest tokens. Default: from all.'
+                          minimum: 1
                         maxResponseTokens:
                           type: integer
                           description: 'Longest response, in tokens. Unset: rollout.maxResponseTokens.'

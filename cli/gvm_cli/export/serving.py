@@ -16,13 +16,15 @@ def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
     """Change the files in `folder`, and return what the user must still set or know, in sentences."""
     first = next(iter(spec.evaluation.datasets), None)
     temperature, top_p = (first.temperature, first.top_p) if first else (spec.rollout.temperature, 1.0)
-    sampling = f"temperature {temperature:g} and top_p {top_p:g}, without top_k or penalties"
+    top_k = (first and first.top_k) or 0
+    others = f"with top_k {top_k} and without penalties" if top_k else "without top_k or penalties"
+    sampling = f"temperature {temperature:g} and top_p {top_p:g}, {others}"
     notes = [f"Its run {'evaluated' if first else 'trained'} with {sampling}."]
     if is_adapter(str(folder)):
         notes.append("Set these in each request, because an adapter gets the defaults of its base model.")
         notes += ["Give the processor the job's processorKwargs."] if spec.model.processor_kwargs else []
     else:
-        notes += _set_defaults(folder, spec, temperature=temperature, top_p=top_p)
+        notes += _set_defaults(folder, spec, temperature=temperature, top_p=top_p, top_k=top_k)
         try:
             notes += _adapt_model(folder, spec)
         except ModuleNotFoundError as error:  # copying a model needs none of the learner's packages
@@ -57,11 +59,11 @@ def _adapt_model(folder: Path, spec: JobSpec) -> Iterator[str]:
             yield "vLLM only accepts its size of image tiles if the package gvm-operator is installed beside it."
 
 
-def _set_defaults(folder: Path, spec: JobSpec, *, temperature: float, top_p: float) -> Iterator[str]:
+def _set_defaults(folder: Path, spec: JobSpec, *, temperature: float, top_p: float, top_k: int) -> Iterator[str]:
     inherited = read_settings(file := folder / "generation_config.json")
     defaults = {name: inherited[name] for name in _KEPT if name in inherited}
     if temperature:
-        defaults |= {"do_sample": True, "temperature": temperature, "top_p": top_p, "top_k": 0}
+        defaults |= {"do_sample": True, "temperature": temperature, "top_p": top_p, "top_k": top_k}
     else:  # transformers could not save the model again with a temperature of 0
         yield "Ask vLLM for temperature 0; transformers is greedy by default."
     named = inherited.get("eos_token_id")

@@ -155,8 +155,9 @@ def _generation(spec: JobSpec) -> list[str]:
     """The settings of the first evaluation set, or of training."""
     first = next(iter(spec.evaluation.datasets), None)
     temperature, top_p = (first.temperature, first.top_p) if first else (spec.rollout.temperature, 1.0)
+    top_k = (first and first.top_k) or 0
     options = [f"max_new_tokens={(first and first.max_response_tokens) or spec.rollout.max_response_tokens}"]
-    options += [f"do_sample=True, {temperature=}, {top_p=}, top_k=0" if temperature else "do_sample=False"]
+    options += [f"do_sample=True, {temperature=}, {top_p=}, {top_k=}" if temperature else "do_sample=False"]
     if spec.rollout.stop:
         options.append(f"stop_strings={list(spec.rollout.stop)!r}, tokenizer=tokenizer")
     return options

@@ -154,7 +154,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
         yield _UnusedFields("storage", "keepBest" if spec.storage.keep_best and not spec.sft else "", *no_set)
     for index, data in enumerate(spec.evaluation.datasets):
         if data.temperature == 0:
-            yield _UnusedFields(f"evaluation.datasets.{index}", "topP", "at temperature 0", "set a temperature above 0")
+            section = f"evaluation.datasets.{index}"
+            yield _UnusedFields(section, "topP topK", "at temperature 0", "set a temperature above 0")
 
 
 def _model(spec: JobSpec) -> Iterator[_UnusedFields]:

@@ -197,6 +197,9 @@ class EvaluationDataset(DataSpec):
     top_p: Annotated[float, Field(gt=0, le=1)] = 1.0
     """Nucleus sampling: the smallest set of tokens with this probability. 1 samples from all of them."""
 
+    top_k: Positive | None = UNSET
+    """Sample only from this many of the likeliest tokens. Default: from all."""
+
     max_response_tokens: Positive | None = None
     """Longest response, in tokens. Unset: rollout.maxResponseTokens."""
 

@@ -41,8 +41,8 @@ class SamplerServer(SamplerApp):
 
     async def responses(self, call: Call) -> AsyncIterator[Response]:
         """See `SamplerApp.responses`."""
-        if call.top_p != 1.0:
-            raise ValueError(f"rollout.topP is {call.top_p:g}: the lab draws from the whole distribution; set it to 1")
+        if call.top_p != 1.0 or call.top_k:
+            raise ValueError(f"topP is {call.top_p:g} and topK {call.top_k}: the lab draws from the whole distribution")
         for response in await asyncio.gather(
             *(self._draw(Row(call.prompts[at], seed), call) for at, seed in call.rows)
         ):

@@ -50,6 +50,11 @@ def test_sampling_settings_and_stop_tokens_become_the_defaults(folder):
     assert defaults.eos_token_id == [1, 2]
 
 
+def test_an_evaluations_top_k_becomes_the_default(folder):
+    assert "with top_k 20" in " ".join(adapt_for_serving(folder, job(temperature=0.6, topK=20)))
+    assert GenerationConfig.from_pretrained(folder).top_k == 20
+
+
 def test_an_adapter_cannot_have_defaults_so_they_are_named(tmp_path):
     (tmp_path / "adapter_config.json").write_text("{}")
     assert "without top_k or penalties. Set these in each request" in " ".join(adapt_for_serving(tmp_path, job()))

@@ -28,6 +28,7 @@ def evaluation_input(spec: JobSpec, data: EvaluationDataset, problems: Problems)
         [dataset.system_prompt, dataset.prompt_template, dataset.use_chat_template],
         [spec.model.chat_template, spec.model.chat_template_kwargs, spec.model.processor_kwargs],
         [problems.rewards, _scoring_settings(spec)],
+        *([data.top_k] if data.top_k else []),
     ]
     checksum = hashlib.sha256(_encode(settings)).hexdigest()
     record = EvaluationInput(rows=rows.hexdigest(), settings=checksum, held_out=held_out)

@@ -24,6 +24,7 @@ class SamplingParams:
     max_tokens: int
     temperature: float = 1.0
     top_p: float = 1.0
+    top_k: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -107,6 +107,7 @@ def call_body(requests: Sequence[SampleRequest], params: SamplingParams, stop: S
         "max_tokens": params.max_tokens,
         "temperature": params.temperature,
         "top_p": params.top_p,
+        **({"top_k": params.top_k} if params.top_k else {}),
         "stop_token_ids": list(stop.token_ids),
         "stop": list(stop.strings),
         "row_max_tokens": limits,

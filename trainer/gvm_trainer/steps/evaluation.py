@@ -110,6 +110,7 @@ class Evaluator:
                 max_tokens=dataset.max_response_tokens or self.spec.rollout.max_response_tokens,
                 temperature=dataset.temperature,
                 top_p=dataset.top_p,
+                top_k=dataset.top_k,
             ),
         )
 
