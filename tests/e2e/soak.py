@@ -78,7 +78,8 @@ def start_under_previous_release(
     """Build both releases, and leave the previous one installed, with a job that trains."""
     previous = folder / "previous"
     previous.mkdir()
-    run("git", "-C", str(ROOT), "archive", f"--output={previous}.tar", options.previous)
+    # With the permissions of a clone, so that both releases share the layers that take long to build.
+    run("git", "-C", str(ROOT), "-c", "tar.umask=user", "archive", f"--output={previous}.tar", options.previous)
     run("tar", "-xf", f"{previous}.tar", "-C", str(previous))
     chart.prepare(folder, images={"pullPolicy": options.pull_policy})
     with step("build this release", report):  # now, so that the upgrade need not wait for it
