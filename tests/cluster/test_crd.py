@@ -158,7 +158,7 @@ def test_immutable_field_cannot_change_after_the_job_starts(namespace: str) -> N
     patch = ("patch", JOBS, "started", "-n", namespace, "--type=merge", "-p")
     assert kubectl(*patch, status, "--subresource=status").returncode == 0
     changed = kubectl(*patch, json.dumps({"spec": {"model": {"path": "other"}}}))
-    assert "spec.model cannot be changed after the job has started" in changed.stderr
+    assert "spec.model cannot be changed after the start" in changed.stderr
     assert kubectl(*patch, json.dumps({"spec": {"rollout": {"replicas": 2}}})).returncode == 0
 
 

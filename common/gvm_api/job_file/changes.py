@@ -26,8 +26,12 @@ RESULTS = (Affects.LIMITS, Affects.SCORING, Affects.INPUTS, Affects.LEARNING)
 
 # Nearly every rule of the CRD has one of these messages, so each character counts towards its size limit.
 SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
-START_ANEW = "cannot be changed after the job has started; change it back or use another name"
-NEVER = f"{START_ANEW}. To train further, use gvm resume. To start anew, delete the job and its claim"
+_STARTED = "cannot be changed after the start"
+START_ANEW = f"{_STARTED}; undo it, rename the job or delete a failed one"
+NEVER = (
+    f"{_STARTED}; change it back or use another name. To train further, use gvm resume. To start anew, delete the job "
+    "and its claim"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,7 +93,7 @@ def test_suspend_change_is_applied(make_job) -> None:
 
 def test_managed_by_is_immutable(make_job) -> None:
     acceptance = judged(make_job(managedBy="kueue.x-k8s.io/multikueue"), started=make_job())
-    assert acceptance.message.startswith("spec.managedBy: cannot be changed after the job has started")
+    assert acceptance.message.startswith("spec.managedBy: cannot be changed after the start")
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_immutable_field_change_is_reported_and_not_applied(
 ) -> None:
     acceptance = judged(make_job(**{section: fields}), started=make_job())
     assert acceptance.reason == "ImmutableField"
-    assert acceptance.message.startswith(f"{path}: cannot be changed after the job has started; change it back")
+    assert acceptance.message.startswith(f"{path}: cannot be changed after the start; change it back")
     assert acceptance.job is not None
     assert acceptance.job.spec == validate_job(make_job()).spec
 

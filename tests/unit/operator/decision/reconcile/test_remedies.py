@@ -5,10 +5,12 @@ refusal in tests/integration/test_operator_sequences.py.
 """
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
 from cluster_in_memory import new_job
+from earlier_releases import ROOT
 from job_lives import DONE, WORKING, fail_gang, start
 
 from gvm_api.spec import KIND
@@ -77,6 +79,17 @@ def test_a_field_that_never_changes(cluster, operator, advice):
     runs(operator)
     is_applied = "learningRate: 0.0025" in cluster.get("ConfigMap", "default", "a-job")["data"]["job.yaml"]
     assert (is_applied, cluster.get(*CLAIM)["metadata"]["uid"] == uid) == ("back" not in advice, "delete" not in advice)
+
+
+def test_a_job_that_failed_before_its_first_sample_is_corrected_by_deleting_it_first(cluster, operator):
+    start(cluster, operator, new_job, until="Starting")
+    fail_gang(cluster, operator, "InvalidInput: spec.rollout.maxResponseTokens: is too large; lower it")
+    (refusal,) = re.findall(
+        r"spec.rollout.maxResponseTokens cannot .*", (ROOT / "crds/gvmtrainingjobs.yaml").read_text()
+    )
+    assert (cluster.status()["phase"], "delete a failed one" in refusal) == ("Failed", True)
+    create_again(cluster, rollout={"maxResponseTokens": 8})
+    runs(operator)
 
 
 def test_another_name_starts_on_a_claim_of_its_own(cluster, operator):
