@@ -9,12 +9,14 @@ import logging
 import time
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatch
+from itertools import product
 from pathlib import Path
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import Outage, OutageError, as_transient
 from gvm_api.outages.errors import with_causes
 from gvm_api.outages.policy import FIRST_CONTACT_SECONDS
+from gvm_host.hub_cache import cache_for, caches, snapshots
 from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, check_model_files
 
 logger = logging.getLogger(__name__)
@@ -85,22 +87,23 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
     from huggingface_hub import model_info, snapshot_download
 
     try:
-        info = model_info(repository, revision=revision, timeout=30)
+        info = model_info(repository, revision=revision, timeout=30, files_metadata=True)
     except Exception as error:  # the hub's client raises its own errors, the system's and those of its HTTP library
         if (cached := _cached_folder(repository, revision)) is None:
             raise
         logger.warning("the hub did not describe %s (%s), so the cached copy is used", repository, type(error).__name__)
         return cached
-    files = [sibling.rfilename for sibling in info.siblings or ()]
+    files = {sibling.rfilename: sibling.size or 0 for sibling in info.siblings or ()}
     if with_weights and f"{VERL_ADAPTER}/{ADAPTER_CONFIG}" in files:
         logger.warning(
             "%s/%s is left out; to start from that adapter, download the repository", repository, VERL_ADAPTER
         )
-    settings, weights = _needed_files(files)
+    settings, weights = _needed_files(list(files))
+    cache = cache_for(repository, str(info.sha), sum(files[name] for name in weights))
     # Weights come last, so that a folder that has them is complete.
     for names in (settings, settings + weights) if with_weights else (settings,):
         try:
-            folder = Path(snapshot_download(repository, revision=revision, allow_patterns=names))
+            folder = Path(snapshot_download(repository, revision=revision, allow_patterns=names, cache_dir=cache))
         except OSError as error:
             if not _is_read_only(error) or (cached := _cached_folder(repository, revision)) is None:
                 raise
@@ -123,20 +126,18 @@ def _cached_folder(repository: str, revision: str | None) -> Path | None:
     """The model's folder in the cache, if it is complete."""
     from huggingface_hub import try_to_load_from_cache
 
-    for name in ("config.json", ADAPTER_CONFIG):
-        if isinstance(config_file := try_to_load_from_cache(repository, name, revision=revision), str):
+    for cache, name in product(caches(), ("config.json", ADAPTER_CONFIG)):
+        if isinstance(config_file := try_to_load_from_cache(repository, name, cache, revision), str):
             try:
                 check_model_files(str(Path(config_file).parent))
             except ValueError:
-                return None
+                continue
             return Path(config_file).parent
     return None
 
 
 def _num_cached_files(repository: str) -> int:
-    from huggingface_hub import constants
-
-    return len(list(Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}").glob("snapshots/*/*")))
+    return sum(len(list(snapshots(cache, repository).glob("*/*"))) for cache in caches())
 
 
 def _is_read_only(error: OSError) -> bool:

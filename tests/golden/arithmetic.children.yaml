@@ -842,6 +842,8 @@ spec:
         env:
         - name: GVM_LOG_DIR
           value: /gvm/run/arithmetic/logs
+        - name: GVM_CACHE_DIR
+          value: /gvm/run/.cache
         - name: GVM_JOB_FILE
           value: /gvm/job/job.yaml
         - name: GVM_RUN_DIR

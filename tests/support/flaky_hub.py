@@ -92,7 +92,8 @@ class _Handler(BaseHTTPRequestHandler):
             ]
             self._answer(200, json.dumps(entries).encode(), headers)
         elif name == "api":
-            info = {"id": "org/model", "sha": commit, "siblings": [{"rfilename": each} for each in files]}
+            siblings = [{"rfilename": n, "size": len(b) if "blobs" in self.path else None} for n, b in files.items()]
+            info = {"id": "org/model", "sha": commit, "siblings": siblings}
             self._answer(200, json.dumps(info).encode(), headers)
         elif name not in files:
             self._answer(404, b"", headers | {"X-Error-Code": "EntryNotFound"})

@@ -24,6 +24,7 @@ from gvm_host.parent_end import signal_at_parent_end
 from gvm_host.user_code import declare_code
 from gvm_runs.hub_commits import OF_TEACHER, recorded_commits
 from gvm_trainer.checkpoints import fence
+from gvm_trainer.process.caches import keep_caches
 from gvm_trainer.process.pod_files import keep_output
 from gvm_trainer.process.shared_pod import run_with_servers
 from gvm_trainer.process.termination import as_invalid_input, report_to_doctor, termination_message
@@ -70,6 +71,7 @@ def main() -> None:
     settings = env.learner_env()
     job = load_job(settings.job_file, is_recorded=True, skips_unknown=True)
     declare_code(job.spec)
+    keep_caches(job.metadata.name, node_rank)
     with termination_message():
         check_gpus()
         with as_invalid_input():  # once for all ranks of this node

@@ -12,6 +12,7 @@ from gvm_checks.plan.gpus import GPUS
 from gvm_checks.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.workload import Assumptions, default_assumptions, synced_bytes, workload
+from gvm_host import hub_cache
 
 VALUE_BYTES = 2
 """New jobs run in bfloat16 on GPUs."""
@@ -50,7 +51,7 @@ def sized_resources(spec: JobSpec, shape: ModelShape, *, downloaded: int, per_pr
     fields = resources(spec, requested, usual=pod_gibibytes(spec, shape, per_process=PROCESS_MEMORY))
     for role, disk in zip(("learner", "rollout"), disk_requests(spec, shape, downloaded=downloaded), strict=True):
         fields[f"{role}.resources.requests"] |= disk
-    return fields | {"storage.size": f"{_volume_gibibytes(spec, shape)}Gi"}
+    return fields | {"storage.size": f"{_volume_gibibytes(spec, shape, downloaded)}Gi"}
 
 
 def resources(spec: JobSpec, requested: tuple[int, int], *, usual: tuple[int, int]) -> Fields:
@@ -75,10 +76,11 @@ def resources(spec: JobSpec, requested: tuple[int, int], *, usual: tuple[int, in
     }
 
 
-def _volume_gibibytes(spec: JobSpec, shape: ModelShape) -> int:
-    """The kept checkpoints, one that is being written, the final model, the samples, and a tenth more."""
+def _volume_gibibytes(spec: JobSpec, shape: ModelShape, downloaded: int) -> int:
+    """The download, the kept checkpoints and one being written, the final model, the samples, and a tenth more."""
     size = spec.max_checkpoints * checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES)
     size += model_bytes(spec, shape, value_bytes=VALUE_BYTES)
+    size = max(size + downloaded, hub_cache.ROOM * downloaded)
     num_samples = (
         spec.algorithm.max_iterations * spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
     )

@@ -124,9 +124,11 @@ def _without_devices(container: Manifest) -> Manifest:
 
 
 def _folders(job: GVMTrainingJob, role: str, site: Site) -> list[Manifest]:
-    """Variables that tell a pod where it keeps weights and its log, and where the user's files are."""
+    """Variables that tell a pod where it keeps weights, caches and its log, and where the user's files are."""
     folders = {env.WEIGHTS_DIR: _WEIGHTS_DIR} if _keeps_weights_in_memory(job, role) else {}
     folders |= {env.LOG_DIR: str(RunDirectory(Path(site.run_dir)).logs)} if role == names.LEARNER else {}
+    # Beside the run directories, so that jobs on one claim share their downloads, and copies of a run have none.
+    folders |= {env.CACHE_DIR: f"{RUN_DIR}/.cache"} if role == names.LEARNER else {}
     # `gvm eval` mounts the code in the servers of an adapter whose base model was uploaded.
     is_mounted = role == names.ROLLOUT and any(m["mountPath"] == CODE_DIR for m in job.spec.rollout.volume_mounts)
     folders |= {env.CODE_DIR: CODE_DIR} if is_mounted or _code_volume(job, role) else {}

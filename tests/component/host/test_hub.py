@@ -235,3 +235,35 @@ def test_an_adapter_brings_its_model_from_the_hub(hub: FlakyHub, tmp_path: Path)
 
     assert (source.adapter, source.base, source.tokenizer) == (str(tmp_path), "org/model", source.weights)
     assert source.commits == {"org/model": next(iter(hub.commits))}
+
+
+@pytest.fixture
+def volume(tmp_path, hub) -> Path:
+    """The cache of a learner's pod."""
+    for name in ("HF_HOME", "HF_HUB_CACHE", "XDG_CACHE_HOME"):
+        os.environ.pop(name, None)
+    os.environ[env.CACHE_DIR] = str(tmp_path / "volume")
+    return tmp_path / "volume"
+
+
+@pytest.mark.parametrize("faults", [{}, {"api": 503}], ids=["hub works", "hub is down"])
+def test_the_next_pod_finds_the_model_on_the_volume(hub, volume, tmp_path, monkeypatch, faults) -> None:
+    first = locate(MODEL).weights
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", str(tmp_path / "next pod"))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0))
+    hub.faults = faults
+    assert (locate(MODEL).weights, hub.downloads["model.safetensors"]) == (first, 1)
+    assert Path(first).is_relative_to(volume)
+
+
+@pytest.mark.parametrize("case", ["small", "unusable", "the user's cache"])
+def test_a_model_stays_off_a_volume_that_does_not_suit(volume, tmp_path, monkeypatch, case) -> None:
+    if case == "small":
+        free = 2 * (POLICY / "model.safetensors").stat().st_size
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
+    elif case == "unusable":
+        volume.touch()
+    else:
+        os.environ["HF_HOME"] = str(tmp_path)
+    for with_weights in (False, True):
+        assert Path(locate(MODEL, with_weights=with_weights).weights).is_relative_to(tmp_path / "cache")
