@@ -29,4 +29,4 @@ def _is_as_accepted(observed: Observed) -> bool:
     metadata, status = observed.job["metadata"], observed.status
     if (accepted := conditions.find(status.conditions, conditions.ACCEPTED)) is None:  # as after a restore
         return bool(status.start_time or observed.child("ConfigMap", names.config(metadata["name"])))
-    return accepted.status == "True" and accepted.observed_generation == metadata.get("generation", 0)
+    return accepted.status == "True" and (accepted.observed_generation or 1) == metadata.get("generation")
