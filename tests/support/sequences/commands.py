@@ -126,6 +126,7 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     log = RunDirectory(local.run_dir).log("learner-0")
     log.parent.mkdir(exist_ok=True)
     exit_code = _run_learner(local_runs.job_file(local.run_dir), local.run_dir, seen, log, kill_at)
+    RunDirectory(local.run_dir).next_job.unlink(missing_ok=True)
     if exit_code == _KILLED:
         raise KeyboardInterrupt
     refusal = seen / "refusal"
