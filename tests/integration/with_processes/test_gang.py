@@ -7,7 +7,7 @@ from pathlib import Path
 from warm_python import warm_python
 
 PROGRAM = """
-import os, pathlib, time
+import os, pathlib, sys, time
 from gvm_trainer.engine.gang import Gang
 
 pathlib.Path(os.environ["RANK"]).touch()
@@ -20,8 +20,14 @@ class Engine:
             time.sleep(60)
         gang.wait()
 
+    def greet(self):
+        gang.wait()
+        print("greeted", file=sys.stderr)
+
 gang = Gang(collective_timeout_seconds=3.0)
 if gang.is_leader:
+    time.sleep(4)  # sampling takes longer than any collective operation may
+    gang.call(Engine(), "greet")
     gang.call(Engine(), "work")
 else:
     gang.follow(Engine())
@@ -47,6 +53,7 @@ def test_hung_rank_times_out_and_both_ranks_dump_their_stacks(tmp_path: Path, fr
         ranks[1].kill()
         _, last = ranks[1].communicate()
     assert "HungError: rank 0 waited 3 s for another rank in work; the log above shows" in said.splitlines()[-1]
+    assert "greeted" in last, "the other rank has waited for the leader's call"
     assert "in wait" in said, "the stacks of who waited"
     assert "in work" in last, "and of who was waited for"
 
