@@ -561,7 +561,7 @@ spec:
             path: /healthz
             port: http
           periodSeconds: 20
-          timeoutSeconds: 5
+          timeoutSeconds: 20
           failureThreshold: 6
         securityContext:
           allowPrivilegeEscalation: false
@@ -746,7 +746,7 @@ spec:
             path: /health?engine=true
             port: http
           periodSeconds: 20
-          timeoutSeconds: 5
+          timeoutSeconds: 20
           failureThreshold: 36
         securityContext:
           allowPrivilegeEscalation: false

@@ -607,7 +607,7 @@ spec:
             path: /healthz
             port: http
           periodSeconds: 20
-          timeoutSeconds: 5
+          timeoutSeconds: 20
           failureThreshold: 6
         securityContext:
           allowPrivilegeEscalation: false
@@ -781,7 +781,7 @@ spec:
             path: /health?engine=true
             port: http
           periodSeconds: 20
-          timeoutSeconds: 5
+          timeoutSeconds: 20
           failureThreshold: 36
         securityContext:
           allowPrivilegeEscalation: false

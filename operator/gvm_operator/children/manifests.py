@@ -233,7 +233,11 @@ def _probes(job: GVMTrainingJob, role: str) -> Manifest:
             "failureThreshold": max(1, job.spec.run_policy.startup_deadline_seconds // 5),
         },
         "readinessProbe": _get(ready, period_seconds=5),
-        "livenessProbe": {**_get(alive, period_seconds=_ALIVE_SECONDS), "failureThreshold": num_failures},
+        "livenessProbe": {
+            **_get(alive, period_seconds=_ALIVE_SECONDS),
+            "timeoutSeconds": _ALIVE_SECONDS,  # an engine only answers between its steps, and each miss is a warning
+            "failureThreshold": num_failures,
+        },
     }
 
 
