@@ -17,8 +17,6 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from gvm_cli.cluster_choice import ClusterChoice
-
 ERRORS_FILE = "GVM_ERRORS_FILE"
 """The variable through which the Python client asks for field, reason and fix of each problem, as JSON in a file."""
 
@@ -92,6 +90,8 @@ class _Commands(TyperGroup):
 
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Invalid jobs print one line per problem and exit with 2, unusable files one and 1."""
+        from gvm_cli.cluster_choice import ClusterChoice  # the list of commands does not need it
+
         try:
             with ClusterChoice().kept():
                 return super().invoke(ctx)

@@ -28,10 +28,12 @@ NAMES = {
     "deepspeed.utils.groups": "_WORLD_GROUP",
     "deepspeed.utils.mixed_precision_linkage": "_hp_mapping",
     "mpmath.ctx_mp_python": "_mpf_",
+    "torch._dynamo.decorators": "mark_static",
+    "torch.fx.experimental._config": "use_duck_shape",
     "torch.nn.modules.module": "_non_persistent_buffers_set",
     "transformers.configuration_utils": "is_encoder_decoder",
     "transformers.integrations.heterogeneity.configuration_utils": "is_heterogeneous",
-    "transformers.modeling_layers": "gradient_checkpointing",
+    "transformers.modeling_layers": "_gradient_checkpointing_func gradient_checkpointing",
     "transformers.modeling_utils": """
         _can_set_attn_implementation _init_weights _supports_attention_backend _supports_flash_attn _supports_sdpa""",
     "transformers.models.cohere.configuration_cohere": "logit_scale",

@@ -32,7 +32,7 @@ def empty_panels(seen, name):
 
 def check_displays(run):
     seen = as_watched(run)
-    assert empty_panels(seen, "training") == []
+    assert empty_panels(seen, "training") == ["Learner's MFU"]  # a CPU has no known peak
     assert empty_panels(seen, "convergence") == []
     later = Watched(prometheus=seen.prometheus, start=seen.start, end=time.time(), variables=seen.variables)
     (query,) = (target.expr for target in targets(board("convergence")) if target.panel == "By iteration")

@@ -529,6 +529,7 @@ FROZEN_FIELDS: dict[str, Changes] = {
         "adamBetas": [0.5, 0.5],
         "adamEpsilon": 1e-15,
         "gradientCheckpointing": True,
+        "compile": True,
         "offloadActivations": False,
         "reduceOncePerUpdate": True,
         "offload": "optimizer",

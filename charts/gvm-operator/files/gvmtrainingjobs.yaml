@@ -2950,26 +2950,26 @@ spec:
         - rule: has(self.status)||!has(self.spec.algorithm.baseline)||!(self.spec.algorithm.baseline=='token')
           message: 'spec.algorithm.baseline token is retired; set baseline: weighted'
         - rule: '!has(oldSelf.status.startTime)||has(self.spec.environment)==has(oldSelf.spec.environment)'
-          message: spec.environment cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.environment cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||has(self.spec.algorithm.teacher)==has(oldSelf.spec.algorithm.teacher)'
-          message: spec.algorithm.teacher cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.teacher cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!(false in [self.spec.model.path==oldSelf.spec.model.path,(has(self.spec.model.revision)?self.spec.model.revision:''\x00'')==(has(oldSelf.spec.model.revision)?oldSelf.spec.model.revision:''\x00''),(has(self.spec.model.dtype)?self.spec.model.dtype:''auto'')==(has(oldSelf.spec.model.dtype)?oldSelf.spec.model.dtype:''auto''),(has(self.spec.model.trustRemoteCode)?self.spec.model.trustRemoteCode:false)==(has(oldSelf.spec.model.trustRemoteCode)?oldSelf.spec.model.trustRemoteCode:false),(has(self.spec.model.chatTemplate)?self.spec.model.chatTemplate:''\x00'')==(has(oldSelf.spec.model.chatTemplate)?oldSelf.spec.model.chatTemplate:''\x00''),(has(self.spec.model.chatTemplateKwargs)?dyn(self.spec.model.chatTemplateKwargs):{})==(has(oldSelf.spec.model.chatTemplateKwargs)?dyn(oldSelf.spec.model.chatTemplateKwargs):{}),(has(self.spec.model.responseTemplate)?has(oldSelf.spec.model.responseTemplate)&&self.spec.model.responseTemplate==oldSelf.spec.model.responseTemplate:!has(oldSelf.spec.model.responseTemplate)),(has(self.spec.model.processorKwargs)?has(oldSelf.spec.model.processorKwargs)&&self.spec.model.processorKwargs==oldSelf.spec.model.processorKwargs:!has(oldSelf.spec.model.processorKwargs)),(has(self.spec.model.lora)?has(oldSelf.spec.model.lora)&&!(false
             in [(has(self.spec.model.lora.rank)?self.spec.model.lora.rank:16)==(has(oldSelf.spec.model.lora.rank)?oldSelf.spec.model.lora.rank:16),(has(self.spec.model.lora.alpha)?self.spec.model.lora.alpha:32)==(has(oldSelf.spec.model.lora.alpha)?oldSelf.spec.model.lora.alpha:32),(has(self.spec.model.lora.targetModules)?self.spec.model.lora.targetModules:[])==(has(oldSelf.spec.model.lora.targetModules)?oldSelf.spec.model.lora.targetModules:[]),(has(self.spec.model.lora.serving)?self.spec.model.lora.serving:''merged'')==(has(oldSelf.spec.model.lora.serving)?oldSelf.spec.model.lora.serving:''merged''),(has(self.spec.model.lora.export)?self.spec.model.lora.export:''merged'')==(has(oldSelf.spec.model.lora.export)?oldSelf.spec.model.lora.export:''merged'')]):!has(oldSelf.spec.model.lora))])'
-          message: spec.model cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.model cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!(false in [(has(self.spec.dataset.path)?self.spec.dataset.path:'''')==(has(oldSelf.spec.dataset.path)?oldSelf.spec.dataset.path:''''),(has(self.spec.dataset.config)?self.spec.dataset.config:''\x00'')==(has(oldSelf.spec.dataset.config)?oldSelf.spec.dataset.config:''\x00''),(has(self.spec.dataset.split)?self.spec.dataset.split:''train'')==(has(oldSelf.spec.dataset.split)?oldSelf.spec.dataset.split:''train''),(has(self.spec.dataset.promptField)?self.spec.dataset.promptField:''prompt'')==(has(oldSelf.spec.dataset.promptField)?oldSelf.spec.dataset.promptField:''prompt''),(has(self.spec.dataset.answerField)?self.spec.dataset.answerField:''answer'')==(has(oldSelf.spec.dataset.answerField)?oldSelf.spec.dataset.answerField:''answer''),(has(self.spec.dataset.idField)?self.spec.dataset.idField:''\x00'')==(has(oldSelf.spec.dataset.idField)?oldSelf.spec.dataset.idField:''\x00''),(has(self.spec.dataset.imageField)?self.spec.dataset.imageField:''\x00'')==(has(oldSelf.spec.dataset.imageField)?oldSelf.spec.dataset.imageField:''\x00''),(has(self.spec.dataset.limit)?self.spec.dataset.limit:-1)==(has(oldSelf.spec.dataset.limit)?oldSelf.spec.dataset.limit:-1),(has(self.spec.dataset.sources)?self.spec.dataset.sources:[])==(has(oldSelf.spec.dataset.sources)?oldSelf.spec.dataset.sources:[]),(has(self.spec.dataset.systemPrompt)?self.spec.dataset.systemPrompt:''\x00'')==(has(oldSelf.spec.dataset.systemPrompt)?oldSelf.spec.dataset.systemPrompt:''\x00''),(has(self.spec.dataset.promptTemplate)?self.spec.dataset.promptTemplate:''{prompt}'')==(has(oldSelf.spec.dataset.promptTemplate)?oldSelf.spec.dataset.promptTemplate:''{prompt}''),(has(self.spec.dataset.useChatTemplate)?self.spec.dataset.useChatTemplate:true)==(has(oldSelf.spec.dataset.useChatTemplate)?oldSelf.spec.dataset.useChatTemplate:true),(has(self.spec.dataset.showTools)?has(oldSelf.spec.dataset.showTools)&&self.spec.dataset.showTools==oldSelf.spec.dataset.showTools:!has(oldSelf.spec.dataset.showTools)),(!has(self.spec.dataset.maxPromptTokens)||has(oldSelf.spec.dataset.maxPromptTokens)&&self.spec.dataset.maxPromptTokens==oldSelf.spec.dataset.maxPromptTokens),(has(self.spec.dataset.shuffle)?self.spec.dataset.shuffle:true)==(has(oldSelf.spec.dataset.shuffle)?oldSelf.spec.dataset.shuffle:true),(has(self.spec.dataset.maxImagePixels)?self.spec.dataset.maxImagePixels:-1)==(has(oldSelf.spec.dataset.maxImagePixels)?oldSelf.spec.dataset.maxImagePixels:-1),(has(self.spec.dataset.imageHosts)?has(oldSelf.spec.dataset.imageHosts)&&self.spec.dataset.imageHosts==oldSelf.spec.dataset.imageHosts:!has(oldSelf.spec.dataset.imageHosts))])'
-          message: spec.dataset cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.dataset cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.type)?self.spec.reward.type:''math'')==(has(oldSelf.spec.reward.type)?oldSelf.spec.reward.type:''math'')'
-          message: spec.reward.type cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.type cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.pattern)?self.spec.reward.pattern:''\x00'')==(has(oldSelf.spec.reward.pattern)?oldSelf.spec.reward.pattern:''\x00'')'
-          message: spec.reward.pattern cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.pattern cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.__function__)?self.spec.reward.__function__:''\x00'')==(has(oldSelf.spec.reward.__function__)?oldSelf.spec.reward.__function__:''\x00'')'
-          message: spec.reward.function cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.function cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.signature)?self.spec.reward.signature:'''')==(has(oldSelf.spec.reward.signature)?oldSelf.spec.reward.signature:'''')'
-          message: spec.reward.signature cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.signature cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.scope)?self.spec.reward.scope:'''')==(has(oldSelf.spec.reward.scope)?oldSelf.spec.reward.scope:'''')'
-          message: spec.reward.scope cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.scope cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.arguments)?has(oldSelf.spec.reward.arguments)&&self.spec.reward.arguments==oldSelf.spec.reward.arguments:!has(oldSelf.spec.reward.arguments))'
-          message: spec.reward.arguments cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.arguments cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.url)?self.spec.reward.url:''\x00'')==(has(oldSelf.spec.reward.url)?oldSelf.spec.reward.url:''\x00'')'
           message: 'spec.reward.url cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.headers)?has(oldSelf.spec.reward.headers)&&self.spec.reward.headers==oldSelf.spec.reward.headers:!has(oldSelf.spec.reward.headers))'
@@ -2977,23 +2977,23 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.retries)?self.spec.reward.retries:3)==(has(oldSelf.spec.reward.retries)?oldSelf.spec.reward.retries:3)'
           message: 'spec.reward.retries cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.includeThinking)?has(oldSelf.spec.reward.includeThinking)&&self.spec.reward.includeThinking==oldSelf.spec.reward.includeThinking:!has(oldSelf.spec.reward.includeThinking))'
-          message: spec.reward.includeThinking cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.includeThinking cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireOrder)?has(oldSelf.spec.reward.requireOrder)&&self.spec.reward.requireOrder==oldSelf.spec.reward.requireOrder:!has(oldSelf.spec.reward.requireOrder))'
-          message: spec.reward.requireOrder cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.requireOrder cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.ignore)?has(oldSelf.spec.reward.ignore)&&self.spec.reward.ignore==oldSelf.spec.reward.ignore:!has(oldSelf.spec.reward.ignore))'
-          message: spec.reward.ignore cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.ignore cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.type)?a.type:'''')==(has(b.type)?b.type:'''')))'
-          message: spec.reward.parts[].type cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].type cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.pattern)?a.pattern:''\x00'')==(has(b.pattern)?b.pattern:''\x00'')))'
-          message: spec.reward.parts[].pattern cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].pattern cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.__function__)?a.__function__:''\x00'')==(has(b.__function__)?b.__function__:''\x00'')))'
-          message: spec.reward.parts[].function cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].function cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.signature)?a.signature:'''')==(has(b.signature)?b.signature:'''')))'
-          message: spec.reward.parts[].signature cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].signature cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.scope)?a.scope:'''')==(has(b.scope)?b.scope:'''')))'
-          message: spec.reward.parts[].scope cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].scope cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.arguments)?has(b.arguments)&&a.arguments==b.arguments:!has(b.arguments))))'
-          message: spec.reward.parts[].arguments cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].arguments cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.url)?a.url:''\x00'')==(has(b.url)?b.url:''\x00'')))'
           message: 'spec.reward.parts[].url cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.headers)?has(b.headers)&&a.headers==b.headers:!has(b.headers))))'
@@ -3001,31 +3001,31 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.retries)?a.retries:-1)==(has(b.retries)?b.retries:-1)))'
           message: 'spec.reward.parts[].retries cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.includeThinking)?has(b.includeThinking)&&a.includeThinking==b.includeThinking:!has(b.includeThinking))))'
-          message: spec.reward.parts[].includeThinking cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].includeThinking cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.requireOrder)?has(b.requireOrder)&&a.requireOrder==b.requireOrder:!has(b.requireOrder))))'
-          message: spec.reward.parts[].requireOrder cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].requireOrder cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.ignore)?has(b.ignore)&&a.ignore==b.ignore:!has(b.ignore))))'
-          message: spec.reward.parts[].ignore cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].ignore cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.parts)?self.spec.reward.parts.map(e,e.name):[])==(has(oldSelf.spec.reward.parts)?oldSelf.spec.reward.parts.map(e,e.name):[])'
-          message: spec.reward.parts[].name cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].name cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.weight)?has(b.weight)&&a.weight==b.weight:!has(b.weight))))'
-          message: spec.reward.parts[].weight cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].weight cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.acceptThreshold)?has(b.acceptThreshold)&&a.acceptThreshold==b.acceptThreshold:!has(b.acceptThreshold))))'
-          message: spec.reward.parts[].acceptThreshold cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.parts[].acceptThreshold cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.timeoutSeconds)?a.timeoutSeconds:-1.0)==(has(b.timeoutSeconds)?b.timeoutSeconds:-1.0)))'
           message: 'spec.reward.parts[].timeoutSeconds cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.reward.parts)||!has(oldSelf.spec.reward.parts)||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||(has(a.concurrency)?a.concurrency:-1)==(has(b.concurrency)?b.concurrency:-1)))'
           message: 'spec.reward.parts[].concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.acceptBy)?self.spec.reward.acceptBy:'''')==(has(oldSelf.spec.reward.acceptBy)?oldSelf.spec.reward.acceptBy:'''')'
-          message: spec.reward.acceptBy cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.acceptBy cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.skipSpecialTokens)?self.spec.reward.skipSpecialTokens:true)==(has(oldSelf.spec.reward.skipSpecialTokens)?oldSelf.spec.reward.skipSpecialTokens:true)'
-          message: spec.reward.skipSpecialTokens cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.skipSpecialTokens cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireFinished)?self.spec.reward.requireFinished:false)==(has(oldSelf.spec.reward.requireFinished)?oldSelf.spec.reward.requireFinished:false)'
-          message: spec.reward.requireFinished cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.requireFinished cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)?has(oldSelf.spec.reward.failureReward)&&self.spec.reward.failureReward==oldSelf.spec.reward.failureReward:!has(oldSelf.spec.reward.failureReward))'
-          message: spec.reward.failureReward cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.failureReward cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.reward.acceptThreshold)||has(oldSelf.spec.reward.acceptThreshold)&&self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
-          message: spec.reward.acceptThreshold cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.reward.acceptThreshold cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.timeoutSeconds)?self.spec.reward.timeoutSeconds:5.0)==(has(oldSelf.spec.reward.timeoutSeconds)?oldSelf.spec.reward.timeoutSeconds:5.0)'
           message: 'spec.reward.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.reward.workers)?self.spec.reward.workers:2)==(has(oldSelf.spec.reward.workers)?oldSelf.spec.reward.workers:2)'
@@ -3037,86 +3037,86 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.code)?has(oldSelf.spec.code)&&!(false in [(has(self.spec.code.path)?self.spec.code.path:''.'')==(has(oldSelf.spec.code.path)?oldSelf.spec.code.path:''.''),(has(self.spec.code.configMap)?self.spec.code.configMap:''\x00'')==(has(oldSelf.spec.code.configMap)?oldSelf.spec.code.configMap:''\x00''),self.spec.code.volume==oldSelf.spec.code.volume]):!has(oldSelf.spec.code))'
           message: 'spec.code cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.tools)?self.spec.environment.tools:[])==(has(oldSelf.spec.environment.tools)?oldSelf.spec.environment.tools:[])'
-          message: spec.environment.tools cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.environment.tools cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.class)?self.spec.environment.class:''\x00'')==(has(oldSelf.spec.environment.class)?oldSelf.spec.environment.class:''\x00'')'
-          message: spec.environment.class cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.environment.class cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.agent)?self.spec.environment.agent:''\x00'')==(has(oldSelf.spec.environment.agent)?oldSelf.spec.environment.agent:''\x00'')'
-          message: spec.environment.agent cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.environment.agent cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.maxTurns)?self.spec.environment.maxTurns:16)==(has(oldSelf.spec.environment.maxTurns)?oldSelf.spec.environment.maxTurns:16)'
-          message: spec.environment.maxTurns cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.environment.maxTurns cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.stepTimeoutSeconds)?self.spec.environment.stepTimeoutSeconds:30.0)==(has(oldSelf.spec.environment.stepTimeoutSeconds)?oldSelf.spec.environment.stepTimeoutSeconds:30.0)'
           message: 'spec.environment.stepTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.maxToolResultTokens)?self.spec.environment.maxToolResultTokens:512)==(has(oldSelf.spec.environment.maxToolResultTokens)?oldSelf.spec.environment.maxToolResultTokens:512)'
-          message: spec.environment.maxToolResultTokens cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.environment.maxToolResultTokens cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.concurrency)?self.spec.environment.concurrency:-1)==(has(oldSelf.spec.environment.concurrency)?oldSelf.spec.environment.concurrency:-1)'
           message: 'spec.environment.concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.workerMemoryGib)?self.spec.environment.workerMemoryGib:4.0)==(has(oldSelf.spec.environment.workerMemoryGib)?oldSelf.spec.environment.workerMemoryGib:4.0)'
           message: 'spec.environment.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.sft)?has(oldSelf.spec.sft)&&!(false in [(has(self.spec.sft.dataset)?has(oldSelf.spec.sft.dataset)&&!(false in [self.spec.sft.dataset.path==oldSelf.spec.sft.dataset.path,(has(self.spec.sft.dataset.config)?self.spec.sft.dataset.config:''\x00'')==(has(oldSelf.spec.sft.dataset.config)?oldSelf.spec.sft.dataset.config:''\x00''),(has(self.spec.sft.dataset.split)?self.spec.sft.dataset.split:''train'')==(has(oldSelf.spec.sft.dataset.split)?oldSelf.spec.sft.dataset.split:''train''),(has(self.spec.sft.dataset.promptField)?self.spec.sft.dataset.promptField:''prompt'')==(has(oldSelf.spec.sft.dataset.promptField)?oldSelf.spec.sft.dataset.promptField:''prompt''),(has(self.spec.sft.dataset.answerField)?self.spec.sft.dataset.answerField:''answer'')==(has(oldSelf.spec.sft.dataset.answerField)?oldSelf.spec.sft.dataset.answerField:''answer''),(has(self.spec.sft.dataset.idField)?self.spec.sft.dataset.idField:''\x00'')==(has(oldSelf.spec.sft.dataset.idField)?oldSelf.spec.sft.dataset.idField:''\x00''),(has(self.spec.sft.dataset.imageField)?self.spec.sft.dataset.imageField:''\x00'')==(has(oldSelf.spec.sft.dataset.imageField)?oldSelf.spec.sft.dataset.imageField:''\x00''),(has(self.spec.sft.dataset.limit)?self.spec.sft.dataset.limit:-1)==(has(oldSelf.spec.sft.dataset.limit)?oldSelf.spec.sft.dataset.limit:-1)]):!has(oldSelf.spec.sft.dataset)),(has(self.spec.sft.responseField)?self.spec.sft.responseField:''response'')==(has(oldSelf.spec.sft.responseField)?oldSelf.spec.sft.responseField:''response''),(has(self.spec.sft.contextFields)?has(oldSelf.spec.sft.contextFields)&&self.spec.sft.contextFields==oldSelf.spec.sft.contextFields:!has(oldSelf.spec.sft.contextFields)),(has(self.spec.sft.reasoningField)?self.spec.sft.reasoningField:''\x00'')==(has(oldSelf.spec.sft.reasoningField)?oldSelf.spec.sft.reasoningField:''\x00''),self.spec.sft.steps==oldSelf.spec.sft.steps,(has(self.spec.sft.batchSize)?self.spec.sft.batchSize:16)==(has(oldSelf.spec.sft.batchSize)?oldSelf.spec.sft.batchSize:16),(!has(self.spec.sft.learningRate)||has(oldSelf.spec.sft.learningRate)&&self.spec.sft.learningRate==oldSelf.spec.sft.learningRate)]):!has(oldSelf.spec.sft))'
-          message: spec.sft cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.sft cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.name)||has(oldSelf.spec.algorithm.name)&&self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
-          message: spec.algorithm.name cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.name cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.baseline)||has(oldSelf.spec.algorithm.baseline)&&self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
-          message: spec.algorithm.baseline cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.baseline cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maxIterations)?self.spec.algorithm.maxIterations:100)==(has(oldSelf.spec.algorithm.maxIterations)?oldSelf.spec.algorithm.maxIterations:100)'
           message: spec.algorithm.maxIterations cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.samplesPerIteration)||has(oldSelf.spec.algorithm.samplesPerIteration)&&self.spec.algorithm.samplesPerIteration==oldSelf.spec.algorithm.samplesPerIteration)'
-          message: spec.algorithm.samplesPerIteration cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.samplesPerIteration cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.promptsPerIteration)||has(oldSelf.spec.algorithm.promptsPerIteration)&&self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
-          message: spec.algorithm.promptsPerIteration cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.promptsPerIteration cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.updatesPerIteration)||has(oldSelf.spec.algorithm.updatesPerIteration)&&self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
-          message: spec.algorithm.updatesPerIteration cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.updatesPerIteration cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.weights)?self.spec.algorithm.weights:''prompt_mean'')==(has(oldSelf.spec.algorithm.weights)?oldSelf.spec.algorithm.weights:''prompt_mean'')'
-          message: spec.algorithm.weights cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.weights cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskTruncated)?self.spec.algorithm.maskTruncated:false)==(has(oldSelf.spec.algorithm.maskTruncated)?oldSelf.spec.algorithm.maskTruncated:false)'
-          message: spec.algorithm.maskTruncated cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.maskTruncated cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.loss)||has(oldSelf.spec.algorithm.loss)&&self.spec.algorithm.loss==oldSelf.spec.algorithm.loss)'
-          message: spec.algorithm.loss cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.loss cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.advantage)?self.spec.algorithm.advantage:''\x00'')==(has(oldSelf.spec.algorithm.advantage)?oldSelf.spec.algorithm.advantage:''\x00'')'
-          message: spec.algorithm.advantage cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.advantage cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.path)?self.spec.algorithm.teacher.path:'''')==(has(oldSelf.spec.algorithm.teacher.path)?oldSelf.spec.algorithm.teacher.path:'''')'
-          message: spec.algorithm.teacher.path cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.teacher.path cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.revision)?self.spec.algorithm.teacher.revision:''\x00'')==(has(oldSelf.spec.algorithm.teacher.revision)?oldSelf.spec.algorithm.teacher.revision:''\x00'')'
-          message: spec.algorithm.teacher.revision cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.teacher.revision cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.url)?self.spec.algorithm.teacher.url:''\x00'')==(has(oldSelf.spec.algorithm.teacher.url)?oldSelf.spec.algorithm.teacher.url:''\x00'')'
           message: 'spec.algorithm.teacher.url cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.model)?self.spec.algorithm.teacher.model:''\x00'')==(has(oldSelf.spec.algorithm.teacher.model)?oldSelf.spec.algorithm.teacher.model:''\x00'')'
-          message: spec.algorithm.teacher.model cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.teacher.model cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.weight)?self.spec.algorithm.teacher.weight:1.0)==(has(oldSelf.spec.algorithm.teacher.weight)?oldSelf.spec.algorithm.teacher.weight:1.0)'
-          message: spec.algorithm.teacher.weight cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.teacher.weight cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.clip)?self.spec.algorithm.teacher.clip:10.0)==(has(oldSelf.spec.algorithm.teacher.clip)?oldSelf.spec.algorithm.teacher.clip:10.0)'
-          message: spec.algorithm.teacher.clip cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.teacher.clip cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||(has(self.spec.algorithm.teacher.sizeRatio)?self.spec.algorithm.teacher.sizeRatio:-1.0)==(has(oldSelf.spec.algorithm.teacher.sizeRatio)?oldSelf.spec.algorithm.teacher.sizeRatio:-1.0)'
           message: 'spec.algorithm.teacher.sizeRatio cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.rewardWeight)?self.spec.algorithm.rewardWeight:-1.0)==(has(oldSelf.spec.algorithm.rewardWeight)?oldSelf.spec.algorithm.rewardWeight:-1.0)'
-          message: spec.algorithm.rewardWeight cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.rewardWeight cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipLow)||has(oldSelf.spec.algorithm.clipLow)&&self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
-          message: spec.algorithm.clipLow cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.clipLow cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipHigh)||has(oldSelf.spec.algorithm.clipHigh)&&self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
-          message: spec.algorithm.clipHigh cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.clipHigh cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.dualClip)?self.spec.algorithm.dualClip:3.0)==(has(oldSelf.spec.algorithm.dualClip)?oldSelf.spec.algorithm.dualClip:3.0)'
-          message: spec.algorithm.dualClip cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.dualClip cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.cispoCap)?self.spec.algorithm.cispoCap:5.0)==(has(oldSelf.spec.algorithm.cispoCap)?oldSelf.spec.algorithm.cispoCap:5.0)'
-          message: spec.algorithm.cispoCap cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.cispoCap cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskMismatchAbove)?self.spec.algorithm.maskMismatchAbove:-1.0)==(has(oldSelf.spec.algorithm.maskMismatchAbove)?oldSelf.spec.algorithm.maskMismatchAbove:-1.0)'
-          message: spec.algorithm.maskMismatchAbove cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.maskMismatchAbove cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.klCoefficient)?self.spec.algorithm.klCoefficient:0.0)==(has(oldSelf.spec.algorithm.klCoefficient)?oldSelf.spec.algorithm.klCoefficient:0.0)'
-          message: spec.algorithm.klCoefficient cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.klCoefficient cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!(false in [(has(self.spec.algorithm.replay.responsesPerIteration)?self.spec.algorithm.replay.responsesPerIteration:-1)==(has(oldSelf.spec.algorithm.replay.responsesPerIteration)?oldSelf.spec.algorithm.replay.responsesPerIteration:-1),(has(self.spec.algorithm.replay.maxAge)?self.spec.algorithm.replay.maxAge:32)==(has(oldSelf.spec.algorithm.replay.maxAge)?oldSelf.spec.algorithm.replay.maxAge:32)])'
-          message: spec.algorithm.replay cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.replay cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.oldLogprobs)?self.spec.algorithm.oldLogprobs:''rollout'')==(has(oldSelf.spec.algorithm.oldLogprobs)?oldSelf.spec.algorithm.oldLogprobs:''rollout'')'
-          message: spec.algorithm.oldLogprobs cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.oldLogprobs cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.importanceCap)?self.spec.algorithm.importanceCap:2.0)==(has(oldSelf.spec.algorithm.importanceCap)?oldSelf.spec.algorithm.importanceCap:2.0)'
-          message: spec.algorithm.importanceCap cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.importanceCap cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.maxStaleness)||has(oldSelf.spec.algorithm.maxStaleness)&&self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
-          message: spec.algorithm.maxStaleness cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.maxStaleness cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.seed)?self.spec.algorithm.seed:0)==(has(oldSelf.spec.algorithm.seed)?oldSelf.spec.algorithm.seed:0)'
-          message: spec.algorithm.seed cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.algorithm.seed cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!(false in [(!has(self.spec.allocation.policy)||has(oldSelf.spec.allocation.policy)&&self.spec.allocation.policy==oldSelf.spec.allocation.policy),(!has(self.spec.allocation.samplesPerPrompt)||has(oldSelf.spec.allocation.samplesPerPrompt)&&self.spec.allocation.samplesPerPrompt==oldSelf.spec.allocation.samplesPerPrompt),(has(self.spec.allocation.prices)?has(oldSelf.spec.allocation.prices)&&self.spec.allocation.prices==oldSelf.spec.allocation.prices:!has(oldSelf.spec.allocation.prices)),(has(self.spec.allocation.groupSize)?self.spec.allocation.groupSize:8)==(has(oldSelf.spec.allocation.groupSize)?oldSelf.spec.allocation.groupSize:8),(has(self.spec.allocation.exploration)?self.spec.allocation.exploration:0.1)==(has(oldSelf.spec.allocation.exploration)?oldSelf.spec.allocation.exploration:0.1),(has(self.spec.allocation.pilotSamples)?self.spec.allocation.pilotSamples:4)==(has(oldSelf.spec.allocation.pilotSamples)?oldSelf.spec.allocation.pilotSamples:4),(has(self.spec.allocation.revisitPilotSamples)?self.spec.allocation.revisitPilotSamples:0)==(has(oldSelf.spec.allocation.revisitPilotSamples)?oldSelf.spec.allocation.revisitPilotSamples:0),(has(self.spec.allocation.pilotReuse)?self.spec.allocation.pilotReuse:''auto'')==(has(oldSelf.spec.allocation.pilotReuse)?oldSelf.spec.allocation.pilotReuse:''auto''),(has(self.spec.allocation.minSamples)?self.spec.allocation.minSamples:1)==(has(oldSelf.spec.allocation.minSamples)?oldSelf.spec.allocation.minSamples:1),(has(self.spec.allocation.maxSamples)?self.spec.allocation.maxSamples:64)==(has(oldSelf.spec.allocation.maxSamples)?oldSelf.spec.allocation.maxSamples:64),(has(self.spec.allocation.alpha)?self.spec.allocation.alpha:0.001)==(has(oldSelf.spec.allocation.alpha)?oldSelf.spec.allocation.alpha:0.001),(has(self.spec.allocation.beta)?self.spec.allocation.beta:2.0)==(has(oldSelf.spec.allocation.beta)?oldSelf.spec.allocation.beta:2.0),!(false
             in [(has(self.spec.allocation.prior.source)?self.spec.allocation.prior.source:''predicted'')==(has(oldSelf.spec.allocation.prior.source)?oldSelf.spec.allocation.prior.source:''predicted''),(has(self.spec.allocation.prior.accepted)?self.spec.allocation.prior.accepted:1.0)==(has(oldSelf.spec.allocation.prior.accepted)?oldSelf.spec.allocation.prior.accepted:1.0),(has(self.spec.allocation.prior.rejected)?self.spec.allocation.prior.rejected:1.0)==(has(oldSelf.spec.allocation.prior.rejected)?oldSelf.spec.allocation.prior.rejected:1.0)]),(has(self.spec.allocation.knownRates)?has(oldSelf.spec.allocation.knownRates)&&!(false
             in [(has(self.spec.allocation.knownRates.column)?self.spec.allocation.knownRates.column:'''')==(has(oldSelf.spec.allocation.knownRates.column)?oldSelf.spec.allocation.knownRates.column:''''),(has(self.spec.allocation.knownRates.path)?self.spec.allocation.knownRates.path:'''')==(has(oldSelf.spec.allocation.knownRates.path)?oldSelf.spec.allocation.knownRates.path:''''),(has(self.spec.allocation.knownRates.samples)?self.spec.allocation.knownRates.samples:8)==(has(oldSelf.spec.allocation.knownRates.samples)?oldSelf.spec.allocation.knownRates.samples:8)]):!has(oldSelf.spec.allocation.knownRates)),(has(self.spec.allocation.discount)?self.spec.allocation.discount:0.98)==(has(oldSelf.spec.allocation.discount)?oldSelf.spec.allocation.discount:0.98),(has(self.spec.allocation.memory)?self.spec.allocation.memory:2.0)==(has(oldSelf.spec.allocation.memory)?oldSelf.spec.allocation.memory:2.0),!(false
             in [(has(self.spec.allocation.gradNorm.parameters)?self.spec.allocation.gradNorm.parameters:''embeddings'')==(has(oldSelf.spec.allocation.gradNorm.parameters)?oldSelf.spec.allocation.gradNorm.parameters:''embeddings''),(has(self.spec.allocation.gradNorm.source)?self.spec.allocation.gradNorm.source:''lagged'')==(has(oldSelf.spec.allocation.gradNorm.source)?oldSelf.spec.allocation.gradNorm.source:''lagged''),(has(self.spec.allocation.gradNorm.smoothing)?self.spec.allocation.gradNorm.smoothing:0.5)==(has(oldSelf.spec.allocation.gradNorm.smoothing)?oldSelf.spec.allocation.gradNorm.smoothing:0.5)]),(has(self.spec.allocation.measureVariance)?self.spec.allocation.measureVariance:true)==(has(oldSelf.spec.allocation.measureVariance)?oldSelf.spec.allocation.measureVariance:true),(has(self.spec.allocation.parity)?self.spec.allocation.parity:''none'')==(has(oldSelf.spec.allocation.parity)?oldSelf.spec.allocation.parity:''none'')])'
-          message: spec.allocation cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.allocation cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.image)?self.spec.rollout.image:''\x00'')==(has(oldSelf.spec.rollout.image)?oldSelf.spec.rollout.image:''\x00'')'
           message: 'spec.rollout.image cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.imagePullPolicy)?self.spec.rollout.imagePullPolicy:'''')==(has(oldSelf.spec.rollout.imagePullPolicy)?oldSelf.spec.rollout.imagePullPolicy:'''')'
@@ -3152,15 +3152,15 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.colocate)?self.spec.rollout.colocate:false)==(has(oldSelf.spec.rollout.colocate)?oldSelf.spec.rollout.colocate:false)'
           message: spec.rollout.colocate cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.maxResponseTokens)?self.spec.rollout.maxResponseTokens:3072)==(has(oldSelf.spec.rollout.maxResponseTokens)?oldSelf.spec.rollout.maxResponseTokens:3072)'
-          message: spec.rollout.maxResponseTokens cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.rollout.maxResponseTokens cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.temperature)?self.spec.rollout.temperature:1.0)==(has(oldSelf.spec.rollout.temperature)?oldSelf.spec.rollout.temperature:1.0)'
-          message: spec.rollout.temperature cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.rollout.temperature cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.topP)?self.spec.rollout.topP:1.0)==(has(oldSelf.spec.rollout.topP)?oldSelf.spec.rollout.topP:1.0)'
-          message: spec.rollout.topP cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.rollout.topP cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.stop)?self.spec.rollout.stop:[])==(has(oldSelf.spec.rollout.stop)?oldSelf.spec.rollout.stop:[])'
-          message: spec.rollout.stop cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.rollout.stop cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.rollout.stopTokenIds)?self.spec.rollout.stopTokenIds:[])==(has(oldSelf.spec.rollout.stopTokenIds)?oldSelf.spec.rollout.stopTokenIds:[])'
-          message: spec.rollout.stopTokenIds cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.rollout.stopTokenIds cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.rollout.concurrency)||has(oldSelf.spec.rollout.concurrency)&&self.spec.rollout.concurrency==oldSelf.spec.rollout.concurrency)'
           message: 'spec.rollout.concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.rollout.requestTimeoutSeconds)?self.spec.rollout.requestTimeoutSeconds:600.0)==(has(oldSelf.spec.rollout.requestTimeoutSeconds)?oldSelf.spec.rollout.requestTimeoutSeconds:600.0)'
@@ -3210,21 +3210,21 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.zeroStage)?self.spec.learner.zeroStage:2)==(has(oldSelf.spec.learner.zeroStage)?oldSelf.spec.learner.zeroStage:2)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.learningRate)||has(oldSelf.spec.learner.learningRate)&&self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
-          message: spec.learner.learningRate cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.learningRate cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.stopOnCollapse)||has(oldSelf.spec.learner.stopOnCollapse)&&self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse)'
           message: spec.learner.stopOnCollapse cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.warmupSteps)||has(oldSelf.spec.learner.warmupSteps)&&self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
-          message: spec.learner.warmupSteps cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.warmupSteps cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.learningRateSchedule)?self.spec.learner.learningRateSchedule:''constant'')==(has(oldSelf.spec.learner.learningRateSchedule)?oldSelf.spec.learner.learningRateSchedule:''constant'')'
-          message: spec.learner.learningRateSchedule cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.learningRateSchedule cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.weightDecay)?self.spec.learner.weightDecay:0.01)==(has(oldSelf.spec.learner.weightDecay)?oldSelf.spec.learner.weightDecay:0.01)'
-          message: spec.learner.weightDecay cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.weightDecay cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.adamBetas)?self.spec.learner.adamBetas:[0.9,0.999])==(has(oldSelf.spec.learner.adamBetas)?oldSelf.spec.learner.adamBetas:[0.9,0.999])'
-          message: spec.learner.adamBetas cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.adamBetas cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.adamEpsilon)||has(oldSelf.spec.learner.adamEpsilon)&&self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
-          message: spec.learner.adamEpsilon cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.adamEpsilon cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.maxGradNorm)?self.spec.learner.maxGradNorm:1.0)==(has(oldSelf.spec.learner.maxGradNorm)?oldSelf.spec.learner.maxGradNorm:1.0)'
-          message: spec.learner.maxGradNorm cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.maxGradNorm cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.learner.microBatchTokens)||has(oldSelf.spec.learner.microBatchTokens)&&self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(!has(self.spec.learner.gradientCheckpointing)||has(oldSelf.spec.learner.gradientCheckpointing)&&self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
@@ -3238,7 +3238,7 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.offload)?self.spec.learner.offload:''none'')==(has(oldSelf.spec.learner.offload)?oldSelf.spec.learner.offload:''none'')'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.deepspeed)?dyn(self.spec.learner.deepspeed):{})==(has(oldSelf.spec.learner.deepspeed)?dyn(oldSelf.spec.learner.deepspeed):{})'
-          message: spec.learner.deepspeed cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.learner.deepspeed cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.sharedMemory)?self.spec.learner.sharedMemory:''8Gi'')==(has(oldSelf.spec.learner.sharedMemory)?oldSelf.spec.learner.sharedMemory:''8Gi'')'
           message: 'spec.learner.sharedMemory cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.learner.collectiveTimeoutSeconds)?self.spec.learner.collectiveTimeoutSeconds:1800.0)==(has(oldSelf.spec.learner.collectiveTimeoutSeconds)?oldSelf.spec.learner.collectiveTimeoutSeconds:1800.0)'
@@ -3318,4 +3318,4 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!(has(self.spec.rollout.colocate)?self.spec.rollout.colocate:false)||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas'
           message: 'spec.rollout.replicas with colocate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.evaluation.datasets)||!has(oldSelf.spec.evaluation.datasets)||self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name)'
-          message: spec.evaluation.datasets cannot be changed after the start; undo it, rename the job or delete a failed one
+          message: spec.evaluation.datasets cannot be changed after the start; change it back, rename, or delete a failed job

@@ -27,7 +27,7 @@ RESULTS = (Affects.LIMITS, Affects.SCORING, Affects.INPUTS, Affects.LEARNING)
 # Nearly every rule of the CRD has one of these messages, so each character counts towards its size limit.
 SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
 _STARTED = "cannot be changed after the start"
-START_ANEW = f"{_STARTED}; undo it, rename the job or delete a failed one"
+START_ANEW = f"{_STARTED}; change it back, rename, or delete a failed job"
 NEVER = (
     f"{_STARTED}; change it back or use another name. To train further, use gvm resume. To start anew, delete the job "
     "and its claim"

@@ -29,7 +29,7 @@ OF_THE_PODS = (
     *(f"model.lora.{name}" for name in ("rank", "serving")),
     *(f"rollout.{name}" for name in ("colocate", "temperature", "concurrency", "sharedMemory")),
     *(f"learner.{name}" for name in ("replicas", "processesPerNode", "sharedMemory")),
-    *(f"weightSync.{name}" for name in ("backend", "medium", "timeoutSeconds")),
+    *(f"weightSync.{name}" for name in ("backend", "medium", "paritySamples", "timeoutSeconds")),
     "code.path",
 )
 """Servers and processes are started with these fields, before the learner has read the run's record."""

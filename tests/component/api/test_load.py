@@ -151,7 +151,9 @@ def test_job_recorded_by_an_earlier_release_still_loads(tmp_path: Path) -> None:
 def test_rules_about_several_fields_do_not_apply_to_a_recorded_job(tmp_path: Path) -> None:
     """A later release may add rules that a running job violates."""
     (tmp_path / "job.yaml").write_text(
-        with_suspend_as_it_was(runPolicy={}, learner={"resources": {"limits": {"nvidia.com/gpu": 8}}})
+        with_suspend_as_it_was(
+            runPolicy={}, learner={"processesPerNode": 1, "resources": {"limits": {"nvidia.com/gpu": 8}}}
+        )
     )
     assert load_job(tmp_path / "job.yaml", is_recorded=True).spec.learner.resources.num_gpus == 8
     with pytest.raises(InvalidJobError, match="does not match the 8 GPUs"):
