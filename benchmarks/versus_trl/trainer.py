@@ -55,7 +55,7 @@ class Instant(NamedTuple):
     @classmethod
     def now(cls) -> Instant:
         """The current moment, once a GPU has done its work."""
-        if torch.cuda.is_initialized():
+        if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]  # torch
             torch.cuda.synchronize()
         return cls(time.perf_counter(), time.process_time())
 

@@ -20,6 +20,7 @@ import json
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterable
 from importlib.metadata import version
 from itertools import pairwise
 from pathlib import Path
@@ -115,15 +116,19 @@ def own_run(file: Path) -> dict[str, Any]:
         ["timeout", "--foreground", "--signal=INT", str(_RUN_SECONDS), *command], stdout=sys.stderr, check=True
     )
     timed = [line for line in run.read_metrics().records if line.iteration > 1][:-1]
-    mfu = [line.learner_mfu for line in timed if line.learner_mfu is not None]
+    mfu = _known(line.learner_mfu for line in timed)
     return {
-        "seconds": spread([line.stage_seconds("total") for line in timed]),
-        "training_seconds": spread([line.stage_seconds("train") for line in timed]),
-        "response_tokens": round(fmean(line.response_tokens_mean for line in timed), 1),
-        "groups_without_gradient": round(fmean(line.zero_gradient_fraction for line in timed), 3),
-        "staleness": max(line.staleness for line in timed),
+        "seconds": spread(_known(line.stage_seconds("total") for line in timed)),
+        "training_seconds": spread(_known(line.stage_seconds("train") for line in timed)),
+        "response_tokens": round(fmean(_known(line.response_tokens_mean for line in timed)), 1),
+        "groups_without_gradient": round(fmean(_known(line.zero_gradient_fraction for line in timed)), 3),
+        "staleness": max(line.staleness or 0 for line in timed),
         "mfu": spread(mfu) if mfu else None,
     }
+
+
+def _known(values: Iterable[float | None]) -> list[float]:
+    return [value for value in values if value is not None]
 
 
 def trl_run(file: Path, micro_batch: int, options: argparse.Namespace) -> dict[str, Any]:

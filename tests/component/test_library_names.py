@@ -33,9 +33,10 @@ NAMES = {
     "torch.nn.modules.module": "_non_persistent_buffers_set",
     "transformers.configuration_utils": "is_encoder_decoder",
     "transformers.integrations.heterogeneity.configuration_utils": "is_heterogeneous",
-    "transformers.modeling_layers": "_gradient_checkpointing_func gradient_checkpointing",
+    "transformers.modeling_layers": "gradient_checkpointing",
     "transformers.modeling_utils": """
-        _can_set_attn_implementation _init_weights _supports_attention_backend _supports_flash_attn _supports_sdpa""",
+        _can_set_attn_implementation _gradient_checkpointing_func _init_weights _supports_attention_backend
+        _supports_flash_attn _supports_sdpa""",
     "transformers.models.cohere.configuration_cohere": "logit_scale",
     "transformers.models.deepseek_v3.configuration_deepseek_v3": "kv_lora_rank num_experts_per_tok",
     "transformers.models.falcon.modeling_falcon": "FalconLinear",
