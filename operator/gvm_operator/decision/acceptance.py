@@ -87,7 +87,8 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
     job = resolution.resolve(wanted, started or claim_record.recorded_job(observed, wanted))
     # A claim is only deleted with a job that says so itself.
-    job = with_value(job, "spec.storage.claimRetentionPolicy", wanted.spec.storage.claim_retention_policy)
+    if (retention := wanted.spec.storage.claim_retention_policy) != job.spec.storage.claim_retention_policy:
+        job = with_value(job, "spec.storage.claimRetentionPolicy", retention)
     refusal = _misfit(job, wanted, None) if started is None else _refusal_of_changes(observed, job, started)
     return refusal or _accept_with_warnings(observed, job, manifest, written=wanted)
 
