@@ -32,6 +32,7 @@ _ANSWERS: Final = {
     ),
     ".*rout(er|ing)replay.*": "there is no routing replay; try algorithm.loss gspo and algorithm.maskMismatchAbove",
     "topk": "training samples from all tokens; an entry of evaluation.datasets can have topK",
+    "numgenerations": "set allocation.samplesPerPrompt, with allocation.policy uniform",
 }
 """By a pattern for the setting's name, in lower case and without separators."""
 

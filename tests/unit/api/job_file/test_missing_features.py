@@ -24,6 +24,7 @@ from gvm_api.spec import JobSpec
         ("learner.expertModelParallelSize", "no expert parallelism"),
         ("algorithm.routerReplay", "no routing replay"),
         ("rollout.topK", "evaluation.datasets can have topK"),
+        ("algorithm.num_generations", "allocation.samplesPerPrompt"),
         ("evaluation.datasets.top_k", "did you mean 'topK'?"),
         ("algorithm.klCoeficient", "did you mean 'klCoefficient'?"),
     ],
