@@ -87,7 +87,7 @@ def test_a_job_that_failed_before_its_first_sample_is_corrected_by_deleting_it_f
     (refusal,) = re.findall(
         r"spec.rollout.maxResponseTokens cannot .*", (ROOT / "crds/gvmtrainingjobs.yaml").read_text()
     )
-    assert (cluster.status()["phase"], "delete a failed one" in refusal) == ("Failed", True)
+    assert (cluster.status()["phase"], "delete a failed job" in refusal) == ("Failed", True)
     create_again(cluster, rollout={"maxResponseTokens": 8})
     runs(operator)
 
