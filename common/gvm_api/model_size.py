@@ -108,7 +108,7 @@ class ModelSize:
 
     @property
     def operations_per_key(self) -> int:
-        """Those of a forward pass that multiply a token's queries with a key, and their scores with its value."""
+        """Operations of a forward pass that multiply a token's queries with a key, and the scores with its value."""
         return 4 * self.num_heads * self.head_dim
 
     @property

@@ -98,7 +98,7 @@ def _learner_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
 
 
 def _overlap_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
-    """Those that cost little time, and leave the training as it is."""
+    """Changes that make room for overlap, cost little time, and leave the training as it is."""
     costly = {"learner.offload", "model.lora", "model.dtype"}
     return [*(fields for fields in _learner_remedies(job, shape) if not costly & fields.keys()), _IN_TURN]
 

@@ -107,7 +107,7 @@ def _parts(settings: Settings, keys: Sequence[str], peers: Sequence[Settings]) -
 
 
 def _short_value(value: object, values: Sequence[object]) -> str:
-    """Of a path only the last part, if that tells it from the other `values`."""
+    """The value as text. A path is cut to its last part, if that tells it from the other `values`."""
     is_enough = len({PurePath(str(each)).name for each in values}) == len(set(map(str, values)))
     is_path = isinstance(value, str) and "://" not in value
     return value_text(PurePath(str(value)).name or value if is_path and is_enough else value)

@@ -112,7 +112,7 @@ class Layout:
         return OpenQuestionError("--prompt-template", [f"{reason}:", *lines], typed)
 
     def revealing(self, columns: Sequence[str]) -> list[str]:
-        """Those that state the answer. Choices do not, since they also have the wrong ones."""
+        """The columns that state the answer. Choices do not, since they also have the wrong ones."""
         lists = [each for each in self._lists if each.is_conventional or _has_any_pick(each)]
         choices = [name for each in lists for name in each.columns]
         return [name for name in columns if name not in choices and gives_the_answer_away(self.table, name)]

@@ -25,7 +25,7 @@ class GpuSeconds(NamedTuple):
     trained: float
     """For a token in a forward pass of the learner, and in an update."""
     hand_over: float
-    """Of all GPUs together, for waking a colocated learner and then its servers. 0 unless they may take turns."""
+    """GPU seconds for waking a colocated learner and then its servers. 0 unless they may take turns."""
 
 
 def priced_gpu(spec: JobSpec, size: ModelSize) -> Gpu:

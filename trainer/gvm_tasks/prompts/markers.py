@@ -43,7 +43,8 @@ def find_markers(
         if word := as_word(answer):
             if not _NEVER_OFFERED.fullmatch(word):
                 counts[word] += 1
-                numbers[word] += [number] * (counts[word] <= _NUM_READ)
+                if counts[word] <= _NUM_READ:
+                    numbers[word].append(number)
         elif _MATHEMATICS.search(text := str(answer).casefold()):
             num_mathematical += 1
             values |= {text} if len(values) < _FEWEST_VALUES else set()
