@@ -16,7 +16,7 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-import httpx
+import httpx2
 import torch
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
@@ -50,7 +50,7 @@ async def tokens_per_second(url: str) -> float:
     """The speed of one batch of samples."""
     requests = [SampleRequest(token_ids=tuple(range(10 + i, 18 + i)), seed=i) for i in range(NUM_SAMPLES)]
     begun, num_tokens = time.perf_counter(), 0
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx2.AsyncClient(trust_env=False) as http:
         params = SamplingParams(max_tokens=NUM_TOKENS)
         async for row in samples_api.stream(http, url, requests, params, silence_seconds=600):
             assert isinstance(row, Completion), row

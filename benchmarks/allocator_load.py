@@ -29,7 +29,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 import psutil
 
@@ -110,15 +110,15 @@ class Load:
             await done
             return [*memory, memory_mib()]
 
-    def _connection(self) -> httpx.AsyncClient:
+    def _connection(self) -> httpx2.AsyncClient:
         headers = {"Authorization": f"Bearer {TOKEN}"}
-        return httpx.AsyncClient(base_url=self.url, headers=headers, timeout=120.0, trust_env=False, verify=False)
+        return httpx2.AsyncClient(base_url=self.url, headers=headers, timeout=120.0, trust_env=False, verify=False)
 
     @property
     def _is_over(self) -> bool:
         return time.monotonic() > self._ends
 
-    async def _introduce(self, http: httpx.AsyncClient, job: str) -> None:
+    async def _introduce(self, http: httpx2.AsyncClient, job: str) -> None:
         """Report a sample of every prompt."""
         for block, first in enumerate(range(0, self.num_prompts, _MOST_AT_ONCE)):
             ids = range(first, min(first + _MOST_AT_ONCE, self.num_prompts))
@@ -126,7 +126,7 @@ class Load:
             await self._ask(http, "POST", f"/v1/jobs/{job}/observations", body)
             self.books[job].count(body)
 
-    async def _learn(self, number: int, http: httpx.AsyncClient) -> None:
+    async def _learn(self, number: int, http: httpx2.AsyncClient) -> None:
         """Go through iterations, with `number` as the block."""
         job, chance = list(JOBS)[number % len(JOBS)], random.Random(number)
         while not self._is_over:
@@ -154,15 +154,15 @@ class Load:
                 lambda: self._iterations[number] <= min(self._iterations) + _MOST_AHEAD or self._is_over
             )
 
-    async def _observe(self, http: httpx.AsyncClient, job: str, body: Body, chance: random.Random) -> None:
+    async def _observe(self, http: httpx2.AsyncClient, job: str, body: Body, chance: random.Random) -> None:
         await self._change(http, job, "observations", body, chance)
         self.books[job].count(body)
 
-    async def _change(self, http: httpx.AsyncClient, job: str, route: str, body: Body, chance: random.Random) -> None:
+    async def _change(self, http: httpx2.AsyncClient, job: str, route: str, body: Body, chance: random.Random) -> None:
         """Send a change: usually once, sometimes again at the same time, after the answer, or because it was lost."""
         path, fate = f"/v1/jobs/{job}/{route}", chance.random()
         if fate < 0.05:
-            with suppress(httpx.TimeoutException):
+            with suppress(httpx2.TimeoutException):
                 await http.post(path, json=body, timeout=0.01)
         answers = [self._ask(http, "POST", path, body) for _ in range(2 if fate > 0.95 else 1)]
         first, *others = await asyncio.gather(*answers)
@@ -173,7 +173,7 @@ class Load:
         if others != [first] * len(others) or new > 1:
             self.faults.append(f"{path}: a repeated request had another answer")
 
-    async def _ask(self, http: httpx.AsyncClient, method: str, path: str, body: Body | None = None) -> Any:
+    async def _ask(self, http: httpx2.AsyncClient, method: str, path: str, body: Body | None = None) -> Any:
         began = time.perf_counter()
         answer = await http.request(method, path, json=body)
         route = f"{method} {path.partition('?')[0]}"
@@ -185,7 +185,7 @@ class Load:
             return {}
         return answer.json() if answer.headers["content-type"] == "application/json" else {}
 
-    async def _watch(self, http: httpx.AsyncClient) -> None:
+    async def _watch(self, http: httpx2.AsyncClient) -> None:
         """An open page of the first job."""
         after, revision = -1, ""
         await asyncio.sleep(_POLL_SECONDS * random.random())
@@ -195,7 +195,7 @@ class Load:
                 after, revision = lines[-1]["iteration"], view["revision"]
             await asyncio.sleep(_POLL_SECONDS)
 
-    async def _probe(self, http: httpx.AsyncClient, path: str) -> None:
+    async def _probe(self, http: httpx2.AsyncClient, path: str) -> None:
         while not self._is_over:
             await self._ask(http, "GET", path)
             await asyncio.sleep(_POLL_SECONDS)
@@ -231,8 +231,8 @@ def allocator(run_dir: Path) -> Iterator[tuple[str, psutil.Process]]:
     url = f"http://127.0.0.1:{port}"
     try:
         while process.poll() is None:
-            with suppress(httpx.TransportError):
-                httpx.get(f"{url}/readyz", trust_env=False)
+            with suppress(httpx2.TransportError):
+                httpx2.get(f"{url}/readyz", trust_env=False)
                 break
             time.sleep(0.1)
         yield url, psutil.Process(process.pid)

@@ -25,7 +25,7 @@ def main() -> None:
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=VALUE", help="below spec; value in YAML")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-    logging.getLogger("httpx").setLevel(logging.WARNING)
+    logging.getLogger("httpx2").setLevel(logging.WARNING)
     torch.set_num_threads(1)
     job = read_job(options.job)
     set_fields(job["spec"], parse_settings(options.set))

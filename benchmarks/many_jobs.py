@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import httpx
+import httpx2
 import urllib3
 from kubernetes import config
 from tests.support.control_plane import control_plane
@@ -167,7 +167,7 @@ def _seconds_to_status(cluster: Cluster, name: str) -> float:
 
 
 def _num_writes(metrics_url: str) -> float:
-    lines = httpx.get(metrics_url, timeout=60).text.splitlines()
+    lines = httpx2.get(metrics_url, timeout=60).text.splitlines()
     requests = [line for line in lines if line.startswith("gvm_operator_api_requests_total")]
     return sum(float(line.split()[-1]) for line in requests if f"{KIND}/status" in line)
 

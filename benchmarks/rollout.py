@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import httpx
+import httpx2
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
 from benchmarks.servers import rollout_server
@@ -90,7 +90,7 @@ class Learner:
 
 async def plain_load(url: str, calls: Sequence[Sequence[Prompt]], max_tokens: int, seed: int) -> float:
     """Tokens per second for one sample of each prompt of each call, all requested at once."""
-    async with httpx.AsyncClient(timeout=300, limits=httpx.Limits(max_connections=None), trust_env=False) as http:
+    async with httpx2.AsyncClient(timeout=300, limits=httpx2.Limits(max_connections=None), trust_env=False) as http:
         begun = time.perf_counter()
         posted = [
             http.post(

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 from benchmarks.devices import add_device
 from benchmarks.figures import spread
 from benchmarks.servers import rollout_server
@@ -38,7 +38,7 @@ PROMPTS_PER_CALL = 64
 
 
 async def ours(
-    http: httpx.AsyncClient,
+    http: httpx2.AsyncClient,
     url: str,
     tokenizer: PreTrainedTokenizerBase,
     prompts: Sequence[Prompt],
@@ -64,7 +64,7 @@ async def ours(
 
 
 async def peer(
-    http: httpx.AsyncClient, url: str, prompts: Sequence[Prompt], width: int, max_tokens: int, seed: int
+    http: httpx2.AsyncClient, url: str, prompts: Sequence[Prompt], width: int, max_tokens: int, seed: int
 ) -> float:
     """Tokens per second for lists of prompts, all calls at once."""
     begun = time.perf_counter()
@@ -94,7 +94,7 @@ async def compare(
 ) -> Any:
     """Measure both in turn, each one first equally often. The first round only warms up the server."""
     rates: dict[str, list[float]] = {"ours": [], "peer": []}
-    async with httpx.AsyncClient(timeout=300, limits=httpx.Limits(max_connections=None), trust_env=False) as http:
+    async with httpx2.AsyncClient(timeout=300, limits=httpx2.Limits(max_connections=None), trust_env=False) as http:
         for repeat in range(options.repeats + 1):
             order = ("ours", "peer") if repeat % 2 else ("peer", "ours")
             for name in order:

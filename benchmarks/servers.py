@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-import httpx
+import httpx2
 from benchmarks.devices import Device
 from tests.support.job_files import set_fields
 
@@ -50,8 +50,8 @@ def rollout_server(job: GVMTrainingJob, log: Path, device: Device = "cpu") -> It
 def _wait(process: processes.Process, url: str, seconds: float) -> None:
     until = time.monotonic() + seconds
     while True:
-        with suppress(httpx.HTTPError):
-            if httpx.get(f"{url}/health", timeout=5.0, trust_env=False).is_success:
+        with suppress(httpx2.HTTPError):
+            if httpx2.get(f"{url}/health", timeout=5.0, trust_env=False).is_success:
                 return
         if process.exit_code is not None or time.monotonic() > until:
             fault = f"is not ready after {seconds:g} s" if process.exit_code is None else "ended while starting"

@@ -17,7 +17,7 @@ from pathlib import Path
 from statistics import fmean
 from unittest import mock
 
-import httpx
+import httpx2
 import torch
 from benchmarks.figures import tell
 from benchmarks.servers import rollout_server
@@ -94,7 +94,7 @@ def _watching(url: str) -> Iterator[list[tuple[float, float]]]:
     readings, has_ended = list[tuple[float, float]](), threading.Event()
 
     def watch() -> None:
-        with httpx.Client(timeout=60, trust_env=False) as http:
+        with httpx2.Client(timeout=60, trust_env=False) as http:
             while not has_ended.wait(0.1):
                 readings.append((time.time(), sum(map(float, _REQUESTS.findall(http.get(f"{url}/metrics").text)))))
 

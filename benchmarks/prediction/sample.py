@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-import httpx
+import httpx2
 from benchmarks.prediction.record import GROUP_SIZE, MODEL, RECORD, Problem, Sample, SampledProblem, read_record
 from benchmarks.servers import rollout_server
 from tests.support.job_files import read_job
@@ -29,7 +29,7 @@ _SPEC = {
 }
 
 
-def _sample_group(client: httpx.Client, model: str, problem: Problem) -> SampledProblem:
+def _sample_group(client: httpx2.Client, model: str, problem: Problem) -> SampledProblem:
     request = {
         "model": model,
         "messages": problem.messages,
@@ -58,7 +58,7 @@ def sample(problems: Sequence[Problem], record: Path) -> None:
         tempfile.TemporaryDirectory() as scratch,
         ThreadPoolExecutor(_CONCURRENT_PROBLEMS) as pool,
         rollout_server(job, Path(scratch) / "server.log") as url,
-        httpx.Client(base_url=url, timeout=_REQUEST_SECONDS, trust_env=False) as client,
+        httpx2.Client(base_url=url, timeout=_REQUEST_SECONDS, trust_env=False) as client,
         record.open("a", encoding="utf-8") as file,
     ):
         model = client.get("/v1/models").raise_for_status().json()["data"][0]["id"]

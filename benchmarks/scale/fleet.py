@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, cast
 from unittest import mock
 
-import httpx
+import httpx2
 import numpy as np
 from benchmarks.scale.prices import Price
 from benchmarks.scale.simulation import BLOCK, PAUSE_SECONDS, Clock, Server, Servers, Times
@@ -222,7 +222,7 @@ class _Run:
             1 - (used - used_before) / (ended - began) / len(self.servers),
         )
 
-    def _patches(self, transport: httpx.AsyncBaseTransport) -> list[Any]:
+    def _patches(self, transport: httpx2.AsyncBaseTransport) -> list[Any]:
         clock, train, plan, send = self.clock, Updater.run, Sequential.plan, AllocatorClient._send
 
         async def timed_training(updater: Updater, batch: SampledBatch, **options: Any) -> Any:

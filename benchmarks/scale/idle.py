@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 from benchmarks.scale.instant_servers import MOST_TOKENS
 
@@ -93,17 +93,17 @@ class _Server:
                     sample.on_end(sample.length)
 
 
-class Servers(httpx.AsyncBaseTransport):
+class Servers(httpx2.AsyncBaseTransport):
     """A prompt's only token is its index in `typical`, the median length of its responses."""
 
     def __init__(self, num_servers: int, typical: np.ndarray, *, cache_blocks: int, concurrency: int) -> None:
         self.by_name = {f"server-{number}": _Server(cache_blocks, concurrency) for number in range(num_servers)}
         self._typical = typical
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Answer like a rollout server."""
         if request.url.path != samples_api.PATH:
-            return httpx.Response(200, json={"cache_tokens": self.by_name[request.url.host].cache_blocks})
+            return httpx2.Response(200, json={"cache_tokens": self.by_name[request.url.host].cache_blocks})
         call = json.loads(request.content)
         lines: asyncio.Queue[bytes] = asyncio.Queue()
         for row, (prompt, seed) in enumerate(call["rows"]):
@@ -120,7 +120,7 @@ class Servers(httpx.AsyncBaseTransport):
                 yield await lines.get()
             yield write_line(EndLine(len(call["rows"])))
 
-        return httpx.Response(200, content=answer())
+        return httpx2.Response(200, content=answer())
 
 
 class Rejecting:
@@ -177,7 +177,7 @@ async def _measure(servers: Servers, num_prompts: int, seed: int, concurrency: i
         for iteration, numbers in enumerate(np.split(np.arange(2 * num_prompts), 2), start=1):
             groups = [Group(prompt=Prompt(id=str(n), text="", token_ids=(n,), answer="")) for n in numbers.tolist()]
             began = clock()
-            client.usage.restart()
+            client.usage.restart(now=began)
             for server in servers.by_name.values():
                 server.busy_seconds = server.full_seconds = 0.0
             groups = await sample_groups(

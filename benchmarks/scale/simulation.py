@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-import httpx
+import httpx2
 
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.weight_sync.probes import PROBE_TOKENS
@@ -138,21 +138,21 @@ class Server:
         return held, num_read
 
 
-class Servers(httpx.AsyncBaseTransport):
+class Servers(httpx2.AsyncBaseTransport):
     """The routes of the servers. `length` gives a response's blocks from its prompt's first token and its seed."""
 
     def __init__(self, clock: Clock, servers: list[Server], length: Callable[[int, int], int]) -> None:
         self.by_name = {f"server-{number}": server for number, server in enumerate(servers)}
         self._clock, self._length = clock, length
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Answer like a rollout server whose weights cannot be checked."""
         server = self.by_name[request.url.host]
         if request.url.path == samples_api.PATH:
-            return httpx.Response(200, content=self._answer(server, json.loads(request.content)))
+            return httpx2.Response(200, content=self._answer(server, json.loads(request.content)))
         facts = {"cache_tokens": server.room, "weight_version": str(server.version)}
         status = 404 if request.url.path == "/weight_checker" else 200
-        return httpx.Response(status, json=[] if request.url.path.endswith("fingerprints") else facts)
+        return httpx2.Response(status, json=[] if request.url.path.endswith("fingerprints") else facts)
 
     async def _answer(self, server: Server, call: dict[str, Any]) -> AsyncIterator[bytes]:
         lines: asyncio.Queue[bytes] = asyncio.Queue()

@@ -18,6 +18,7 @@ from gvm_trainer.method.baselines.weighted import WeightedFit
 from gvm_trainer.method.schedules.two_stage.schedule import TwoStage
 from gvm_trainer.method.selection import focus
 from gvm_trainer.records.work import training_work
+from gvm_trainer.run_state import RunState
 from gvm_trainer.steps import update
 
 
@@ -35,9 +36,9 @@ def oldest_weights() -> None:
     """A sync waits for all open iterations, so every token is as old as maxStaleness allows, whatever the timing."""
     sync = TrainingLoop.sync
 
-    async def sync_after_sampling(loop: TrainingLoop, *arguments: Any, **options: Any) -> Any:
-        await asyncio.gather(*loop.open.tasks)
-        return await sync(loop, *arguments, **options)
+    async def sync_after_sampling(loop: TrainingLoop, state: RunState, *arguments: Any, **options: Any) -> Any:
+        await asyncio.gather(*state.open.drawing)
+        return await sync(loop, state, *arguments, **options)
 
     patch(TrainingLoop, "sync", sync_after_sampling)
 

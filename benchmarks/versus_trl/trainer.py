@@ -18,7 +18,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import httpx
+import httpx2
 import torch
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.versus_trl.job import reward_of
@@ -199,7 +199,7 @@ async def accuracies(spec: JobSpec, held_out: PromptSet, policies: list[dict[str
             concurrency=100_000,
             timeout_seconds=3600,
             retries=0,
-            transport=httpx.ASGITransport(server.app),
+            transport=httpx2.ASGITransport(server.app),
         )
         await stack.enter_async_context(client)
         text, reward = ResponseText(tokenizer, spec.reward), stack.enter_context(Verifier(spec.reward))

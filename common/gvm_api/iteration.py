@@ -205,7 +205,8 @@ class Work(Nested):
     """Prompt tokens that the learner read to predict acceptance rates."""
 
     prefilled: int = 0
-    """Tokens of prompts and tool results that the servers read, apart from those in their prefix cache."""
+    """Tokens of prompts and tool results that the servers read, apart from those in their prefix cache. After a sync in
+    mid-response, they read the prompts and the unfinished responses again."""
 
     generated: int = 0
     """Tokens that the servers sampled."""

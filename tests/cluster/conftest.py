@@ -18,7 +18,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 import yaml
 from control_plane import control_plane
@@ -320,8 +320,8 @@ class OperatorProcess:
     def is_healthy(self) -> bool:
         assert self.process is not None
         assert self.process.is_alive(), self.log.read_text()
-        with contextlib.suppress(httpx.HTTPError):
-            return httpx.get(f"http://127.0.0.1:{self.health_port}/healthz", timeout=5).status_code == 200
+        with contextlib.suppress(httpx2.HTTPError):
+            return httpx2.get(f"http://127.0.0.1:{self.health_port}/healthz", timeout=5).status_code == 200
         return False
 
     def kill(self) -> None:
@@ -339,7 +339,7 @@ class OperatorProcess:
             assert has_ended, f"the operator does not end on SIGTERM; see {self.log}"
 
     def metrics(self) -> dict[str, float]:
-        text = httpx.get(f"http://127.0.0.1:{self.metrics_port}/metrics", timeout=5).text
+        text = httpx2.get(f"http://127.0.0.1:{self.metrics_port}/metrics", timeout=5).text
         lines = (line.rpartition(" ") for line in text.splitlines() if not line.startswith("#"))
         return {name: float(value) for name, _, value in lines}
 
@@ -366,8 +366,8 @@ class Allocator:
         self._process = subprocess.Popen([sys.executable, "-m", "gvm_allocator"], env={**os.environ, **variables})
 
         def is_up() -> bool:
-            with contextlib.suppress(httpx.HTTPError):
-                return httpx.get(f"http://127.0.0.1:{self.port}/readyz", timeout=2).status_code == 200
+            with contextlib.suppress(httpx2.HTTPError):
+                return httpx2.get(f"http://127.0.0.1:{self.port}/readyz", timeout=2).status_code == 200
             return False
 
         eventually(is_up, what="the allocator answers")
@@ -379,7 +379,7 @@ class Allocator:
 
     def _put(self, name: str, path: str, body: Manifest) -> None:
         url = f"http://127.0.0.1:{self.port}/v1/jobs/{name}{path}"
-        answer = httpx.put(url, json=body, headers={"Authorization": f"Bearer {self._token}"}, timeout=5)
+        answer = httpx2.put(url, json=body, headers={"Authorization": f"Bearer {self._token}"}, timeout=5)
         assert answer.status_code == 200, answer.text
 
     def stop(self) -> None:

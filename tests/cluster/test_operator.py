@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 import yaml
 from probes import OPERATOR, requests_to
@@ -56,7 +56,7 @@ def test_a_job_goes_through_its_phases_to_the_end_and_frees_what_it_held(bench, 
     assert all(event["count"] == 1 for event in bench.events("a")), "each is said once"
     ports = {"health": operator.health_port, "metrics": operator.metrics_port}
     for port, path in requests_to(OPERATOR):
-        assert httpx.get(f"http://127.0.0.1:{ports[port]}{path}", timeout=60).status_code == 200
+        assert httpx2.get(f"http://127.0.0.1:{ports[port]}{path}", timeout=60).status_code == 200
 
 
 def test_the_children_are_those_that_gvm_render_prints(bench, operator, wait) -> None:

@@ -10,7 +10,7 @@ import re
 import signal
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import torch
 from real_runs import ROOT, finish, metrics, short_job, start
@@ -86,7 +86,7 @@ def test_only_speculation_may_make_a_sample_depend_on_its_batch(tmp_path: Path, 
     server = start_server(POLICY, port, "gvm_http", tmp_path / "log", *sizes, f"--{option}", value)
     try:
         together, apart = asyncio.run(draw_in_two_companies(url))
-        shown = httpx.get(f"{url}/metrics", trust_env=False).text
+        shown = httpx2.get(f"{url}/metrics", trust_env=False).text
     finally:
         os.killpg(server.pid, signal.SIGTERM)
         server.wait(timeout=60)

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import torch
 from end_tokens import PAIRS, verdict, write_qwen
@@ -107,7 +107,7 @@ def plain_vllm(folder):
 def assert_served_alike(url, expected, *parts):
     messages = [{"role": "user", "content": [*parts, {"type": "text", "text": QUESTION}]}]
     body = {"messages": messages, "max_tokens": 1, "temperature": 0, "logprobs": True, "top_logprobs": 10}
-    with httpx.Client(transport=httpx.HTTPTransport(retries=5), timeout=300) as http:
+    with httpx2.Client(transport=httpx2.HTTPTransport(retries=5), timeout=300) as http:
         (choice,) = http.post(f"{url}/v1/chat/completions", json=body).raise_for_status().json()["choices"]
     served = {
         int(each["token"].split(":")[1]): each["logprob"] for each in choice["logprobs"]["content"][0]["top_logprobs"]

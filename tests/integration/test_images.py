@@ -85,7 +85,7 @@ def test_a_run_that_replays_and_samples_ahead_resumes_exactly(tmp_path) -> None:
 
     finish(start(file, resumed), resumed)
 
-    assert json.loads((resumed / "checkpoints/iteration-000002/loop.json").read_text())["ahead"]
+    assert json.loads((resumed / "checkpoints/iteration-000002/loop.json").read_text())["sampled"]
     assert sorted(path.name for path in (resumed / "samples").glob("*.parquet")) == ["000003.parquet", "000004.parquet"]
     assert sum(line["num_replayed"] for line in metrics(resumed)[-2:])
     torch.testing.assert_close(*(weights(run / "checkpoints/final") for run in (whole, resumed)), atol=1e-5, rtol=0)

@@ -19,7 +19,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from featured_records import MESSAGES, featured
 from graded_runs import graded_results
@@ -657,13 +657,13 @@ def test_whoever_takes_the_port_of_a_stopped_run_gets_nothing_that_opens_it(run:
     with run.served():
         page = open_page(may_fail=True)
         expect(page, "#connection", "Live")
-        challenge = httpx.get(f"{run.origin}/healthz", trust_env=False).headers["Gvm-Challenge"]
+        challenge = httpx2.get(f"{run.origin}/healthz", trust_env=False).headers["Gvm-Challenge"]
     with ThreadingHTTPServer(("127.0.0.1", run.port), Stranger) as stranger:
         threading.Thread(target=stranger.serve_forever, daemon=True).start()
         expect(page, "#connection", "The allocator answers 503")
         stranger.shutdown()
     with run.served():
-        answers = [httpx.get(f"{run.origin}/v1/jobs", headers={"Authorization": x}, trust_env=False) for x in received]
+        answers = [httpx2.get(f"{run.origin}/v1/jobs", headers={"Authorization": x}, trust_env=False) for x in received]
         assert {answer.status_code for answer in answers} == {401}
         expect(page, "#connection", "Live")
 

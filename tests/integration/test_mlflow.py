@@ -10,7 +10,7 @@ import signal
 import subprocess
 import time
 
-import httpx
+import httpx2
 import pytest
 from cluster_in_memory import new_job
 from featured_records import featured
@@ -55,8 +55,8 @@ def served(folder, port):
 
 
 def answers(port):
-    with contextlib.suppress(httpx.TransportError):
-        return httpx.get(f"http://127.0.0.1:{port}/health", trust_env=False).is_success
+    with contextlib.suppress(httpx2.TransportError):
+        return httpx2.get(f"http://127.0.0.1:{port}/health", trust_env=False).is_success
     return False
 
 

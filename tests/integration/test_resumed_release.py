@@ -64,7 +64,11 @@ def shape(checkpoint: Path) -> dict[str, Any]:
                 layout[name] = {key: content.get_slice(key).get_dtype() for key in content.keys()}  # noqa: SIM118
     loop = json.loads((checkpoint / "loop.json").read_text())
     snapshot = loop["allocator"]["state"]
-    state = {"snapshot": sorted(snapshot), "columns": snapshot["columns"], "ahead": sorted(loop["ahead"])}
+    state = {
+        "snapshot": sorted(snapshot),
+        "columns": snapshot["columns"],
+        "sampled": [sorted(batch) for batch in loop["sampled"]],
+    }
     return {**layout, "loop.json": {"parts": sorted(loop), **state}}
 
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from unittest import mock
 
-import httpx
+import httpx2
 import numpy as np
 import psutil
 import pytest
@@ -209,7 +209,7 @@ def compare(servers: Servers, url: str, model: Qwen2ForCausalLM) -> Difference:
 
 
 async def call[T](url: str, step: Callable[[ServerControl], Coroutine[Any, Any, T]]) -> T:
-    async with httpx.AsyncClient() as http:
+    async with httpx2.AsyncClient() as http:
         return await step(ServerControl(http, url, timeout_seconds=10))
 
 
@@ -485,7 +485,7 @@ def ask_rows(url: str, rows: Sequence[SampleRequest], *, ends: Sequence[int] = (
     """What one call makes of the rows, as they finish."""
 
     async def collect() -> list[Completion | NotDrawn]:
-        async with httpx.AsyncClient() as http:
+        async with httpx2.AsyncClient() as http:
             params = SamplingParams(max_tokens=48)
             answers = samples_api.stream(http, url, rows, params, stop=Stop(token_ids=tuple(ends)), silence_seconds=60)
             return [answer async for answer in answers]
@@ -507,7 +507,7 @@ def test_many_rows_in_one_call_are_the_samples_of_vllm_s_own_endpoint(servers: S
     for request in ROWS[::12]:
         body = {"model": "policy", "prompt": list(request.token_ids), "seed": request.seed, "max_tokens": 48}
         body |= {"logprobs": 0, "return_token_ids": True}
-        answer = httpx.post(f"{servers.http}/v1/completions", json=body, timeout=60)
+        answer = httpx2.post(f"{servers.http}/v1/completions", json=body, timeout=60)
         (choice,) = answer.raise_for_status().json()["choices"]
         row = rows[request]
         assert row.token_ids.tolist() == choice["token_ids"]
@@ -537,20 +537,20 @@ def test_row_is_independent_of_its_batch_and_order(servers: Servers) -> None:
 
 def test_rows_that_nobody_waits_for_are_not_drawn(servers: Servers) -> None:
     def num_tokens() -> float:
-        lines = httpx.get(f"{servers.http}/metrics", timeout=60).text.splitlines()
+        lines = httpx2.get(f"{servers.http}/metrics", timeout=60).text.splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith("vllm:generation_tokens_total"))
 
     before = num_tokens()
-    httpx.post(f"{servers.http}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
+    httpx2.post(f"{servers.http}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
     try:
         body = samples_api.call_body(ROWS, SamplingParams(max_tokens=48))
         with (
-            pytest.raises(httpx.ReadTimeout),
-            httpx.stream("POST", servers.http + samples_api.PATH, json=body, timeout=1) as response,
+            pytest.raises(httpx2.ReadTimeout),
+            httpx2.stream("POST", servers.http + samples_api.PATH, json=body, timeout=1) as response,
         ):
             list(response.iter_bytes())
     finally:
-        httpx.post(f"{servers.http}/resume", timeout=60).raise_for_status()
+        httpx2.post(f"{servers.http}/resume", timeout=60).raise_for_status()
     draw_rows(servers.http, ROWS[:1])
 
     assert num_tokens() - before <= 48
@@ -651,8 +651,8 @@ def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
     older, newer = (with_adapter(servers.path, seed=seed) for seed in (1, 2))
     body = samples_api.call_body(ROWS[:1], SamplingParams(max_tokens=48))
     with closing(http_sync(url, tmp_path / "weights")) as sync:
-        httpx.post(f"{url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
-        with httpx.stream("POST", url + samples_api.PATH, json=body, timeout=60) as waiting:
+        httpx2.post(f"{url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
+        with httpx2.stream("POST", url + samples_api.PATH, json=body, timeout=60) as waiting:
             with mock.patch.object(ServerControl, "pause"):  # it is paused, and would wait for this request
                 asyncio.run(sync.push(adapter_of(older), 1))
             row = json.loads(next(waiting.iter_lines()))
@@ -739,9 +739,9 @@ def test_fingerprints_find_a_dropped_adapter_and_another_base_model(servers, req
 @pytest.mark.slow
 def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(lora_server: OwnServer) -> None:
     """Its engine is gone by then, so the request would never end."""
-    httpx.post(f"{lora_server.url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
+    httpx2.post(f"{lora_server.url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
     body = samples_api.call_body(ROWS[:1], SamplingParams(max_tokens=48))
-    with httpx.stream("POST", lora_server.url + samples_api.PATH, json=body, timeout=60):
+    with httpx2.stream("POST", lora_server.url + samples_api.PATH, json=body, timeout=60):
         lora_server.process.terminate()
         lora_server.process.wait(timeout=60)
 
@@ -751,26 +751,26 @@ def test_the_liveness_probe_reveals_nothing_and_only_fails_while_the_engine_hang
     (engine,) = (child for child in psutil.Process(servers.http_pid).children() if "EngineCor" in child.name())
     engine.suspend()
     try:
-        assert httpx.get(servers.http + ready, timeout=60).status_code == 200
-        with pytest.raises(httpx.ReadTimeout):
-            httpx.get(servers.http + alive, timeout=2)
+        assert httpx2.get(servers.http + ready, timeout=60).status_code == 200
+        with pytest.raises(httpx2.ReadTimeout):
+            httpx2.get(servers.http + alive, timeout=2)
     finally:
         engine.resume()
-    answer = httpx.get(servers.http + alive, timeout=60)
+    answer = httpx2.get(servers.http + alive, timeout=60)
     assert (answer.status_code, answer.content) == (200, b"")
 
 
 def test_server_sends_heartbeats_and_reports_its_cache_size(servers: Servers) -> None:
     body = samples_api.call_body(sample_requests(64), SamplingParams(max_tokens=48))
 
-    answer = httpx.post(servers.http + samples_api.PATH, params={"heartbeat": 0.001}, json=body, timeout=60)
-    counted = httpx.get(servers.http + "/metrics").text
+    answer = httpx2.post(servers.http + samples_api.PATH, params={"heartbeat": 0.001}, json=body, timeout=60)
+    counted = httpx2.get(servers.http + "/metrics").text
 
     assert answer.text.startswith("\n")
     assert all(f"\n{name}_total{{" in counted for name in engine_facts._PROGRESS)
-    assert httpx.get(servers.http + samples_api.INFO_PATH).json()["cache_tokens"] > 256
-    version = httpx.get(f"{servers.http}/version").json()["version"]
-    assert httpx.get(servers.http + samples_api.INFO_PATH).json()["vllm_version"] == version
+    assert httpx2.get(servers.http + samples_api.INFO_PATH).json()["cache_tokens"] > 256
+    version = httpx2.get(f"{servers.http}/version").json()["version"]
+    assert httpx2.get(servers.http + samples_api.INFO_PATH).json()["vllm_version"] == version
 
 
 def test_a_response_ends_with_the_token_that_completes_a_stop_string(servers: Servers) -> None:
@@ -816,7 +816,7 @@ def test_a_sync_that_misses_weights_is_found_although_parity_holds(
 
 
 def cache_misses(url: str) -> float:
-    families = text_string_to_metric_families(httpx.get(f"{url}/metrics").text)
+    families = text_string_to_metric_families(httpx2.get(f"{url}/metrics").text)
     values = {sample.name: sample.value for family in families for sample in family.samples}
     return values["vllm:prefix_cache_queries_total"] - values["vllm:prefix_cache_hits_total"]
 

@@ -169,7 +169,7 @@ def test_with_overlap_a_run_on_gpus_saves_its_iteration_and_draws_the_same_promp
         return [json.loads(RUN.plan_file(iteration).read_text())["prompt_ids"] for iteration in range(1, 7)]
 
     project.write_project(Path(), COMMON | JOBS["overlap"])
-    monkeypatch.setattr(TrainingLoop, "_may_resample", lambda _: True)
+    monkeypatch.setattr(TrainingLoop, "_may_draw_again", True)
     assert "stopped; the run will resume after iteration 2" in stop_at("sampling", 3, loses_servers=True).log
     _, figures, ledger, _ = finish()
     assert ledger["numTokens"] == figures[-1][1], "each sample counts once"

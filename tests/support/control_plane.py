@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import yaml
 
 from gvm_cli.run.ports import free_ports
@@ -99,10 +99,10 @@ def running(folder: Path, program: str, flags: dict[str, object]) -> Iterator[su
 def wait_until_ready(port: int, process: subprocess.Popen[bytes], log: Path) -> None:
     deadline = time.monotonic() + START_SECONDS
     while True:
-        with contextlib.suppress(httpx.HTTPError):
+        with contextlib.suppress(httpx2.HTTPError):
             headers = {"Authorization": f"Bearer {TOKEN}"}
             # The server's certificate is its own.
-            answer = httpx.get(f"https://127.0.0.1:{port}/readyz", headers=headers, timeout=5, verify=False)
+            answer = httpx2.get(f"https://127.0.0.1:{port}/readyz", headers=headers, timeout=5, verify=False)
             if answer.status_code == 200:
                 return
         assert process.poll() is None, log.read_text()[-3000:]

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import uvicorn
 
 from gvm_allocator.app import create_app
@@ -173,9 +173,9 @@ class Learner:
 
     def __init__(self, run: Run, job: str = "arithmetic") -> None:
         self.url = f"{run.origin}/v1/jobs/{job}"
-        self.http = httpx.Client(
+        self.http = httpx2.Client(
             headers={"Authorization": f"Bearer {TOKEN}"},
-            transport=httpx.HTTPTransport(retries=5),
+            transport=httpx2.HTTPTransport(retries=5),
             trust_env=False,
         )
 

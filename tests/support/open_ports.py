@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
-import httpx
+import httpx2
 import psutil
 from probes import migrated_probe, requests_to
 
@@ -42,7 +42,7 @@ class OpenPorts:
                 subprocess.call([sys.executable, *migrated_probe()[1:]], env=variables | token, timeout=60)
                 for token in ({}, {env.ALLOCATOR_TOKEN: "other"})
             )
-        with httpx.Client(base_url=url, trust_env=False, timeout=60) as http:
+        with httpx2.Client(base_url=url, trust_env=False, timeout=60) as http:
             self.probed[role] = {path: http.get(path).status_code for _, path in requests_to(role)}
 
 
@@ -53,7 +53,7 @@ def _role(variables: dict[str, str]) -> str:
 
 
 def _answers(url: str, token: str) -> dict[tuple[str, str], set[int]]:
-    with httpx.Client(base_url=url, trust_env=False, timeout=60) as http:
+    with httpx2.Client(base_url=url, trust_env=False, timeout=60) as http:
         described = http.get("/openapi.json", headers={"Authorization": f"Bearer {token}"}).json()["paths"]
         routes = [(method.upper(), re.sub(r"{.*?}", "1", path)) for path in described for method in described[path]]
         routes += [("GET", path) for path in ("/openapi.json", "/docs", "/metrics", "/gvm/v1/fingerprints")]
@@ -69,7 +69,7 @@ def watching_ports(pid: int) -> Iterator[OpenPorts]:
 
     def watch() -> None:
         while not has_ended.wait(1.0):
-            with suppress(psutil.NoSuchProcess, psutil.AccessDenied, httpx.TransportError):  # they start and end
+            with suppress(psutil.NoSuchProcess, psutil.AccessDenied, httpx2.TransportError):  # they start and end
                 for process in (runner, *runner.children(recursive=True)):
                     seen.look(process)
 

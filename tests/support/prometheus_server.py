@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 
 from gvm_cli.run.ports import free_ports
 
@@ -46,13 +46,13 @@ class PrometheusServer:
 
     def ask(self, path: str, **parameters: Any) -> Any:
         """`data` of an answer of the API, such as of `query_range`."""
-        answer = httpx.get(f"{self.url}/api/v1/{path}", params=parameters, timeout=30)
+        answer = httpx2.get(f"{self.url}/api/v1/{path}", params=parameters, timeout=30)
         assert answer.status_code == 200, f"{parameters}: {answer.text}"
         return answer.json()["data"]
 
     def _is_ready(self) -> bool:
-        with contextlib.suppress(httpx.HTTPError):
-            return httpx.get(f"{self.url}/-/ready", timeout=2).status_code == 200
+        with contextlib.suppress(httpx2.HTTPError):
+            return httpx2.get(f"{self.url}/-/ready", timeout=2).status_code == 200
         return False
 
 

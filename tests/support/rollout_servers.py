@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 
 from gvm_tasks.datatypes.completion import Completion
@@ -15,7 +15,7 @@ from gvm_trainer.rollouts.client import RolloutClient, SampleRequest, SamplingPa
 
 A, B = "http://a:8000", "http://b:8000"
 
-Handler = Callable[[dict[str, Any]], Awaitable[httpx.Response]]
+Handler = Callable[[dict[str, Any]], Awaitable[httpx2.Response]]
 
 
 def requests_for(name: str, count: int, *, seed: int = 0) -> list[SampleRequest]:
@@ -43,7 +43,7 @@ def num_samples(body: dict[str, Any]) -> int:
     return len(body["rows"])
 
 
-class Servers(httpx.AsyncBaseTransport):
+class Servers(httpx2.AsyncBaseTransport):
     """Fake servers by host name; a host without a handler answers as a healthy server does."""
 
     def __init__(self, **handlers: Handler) -> None:
@@ -54,12 +54,12 @@ class Servers(httpx.AsyncBaseTransport):
         self.in_flight: Counter[str] = Counter()
         self.most_in_flight: Counter[str] = Counter()
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         host = request.url.host
         if request.url.path == "/health":
-            return await self.handlers[host]({}) if host in self.handlers else httpx.Response(200)
+            return await self.handlers[host]({}) if host in self.handlers else httpx2.Response(200)
         if request.url.path == "/gvm/v1/info":
-            return httpx.Response(200, json=self.info or {"cache_tokens": None})
+            return httpx2.Response(200, json=self.info or {"cache_tokens": None})
         body = json.loads(request.content)
         self.queries.append(dict(request.url.params))
         assert request.url.path == "/gvm/v1/samples"
@@ -71,14 +71,14 @@ class Servers(httpx.AsyncBaseTransport):
                 await asyncio.sleep(0.001)
                 return await self.handlers.get(host, healthy)(body)
         except TimeoutError as error:
-            raise httpx.ReadTimeout("") from error
+            raise httpx2.ReadTimeout("") from error
         finally:
             self.in_flight[host] -= num_samples(body)
 
 
 def serving(version: str) -> Handler:
-    async def handle(body: dict[str, Any]) -> httpx.Response:
-        return httpx.Response(200, content=b"".join(sample_lines(body, version)))
+    async def handle(body: dict[str, Any]) -> httpx2.Response:
+        return httpx2.Response(200, content=b"".join(sample_lines(body, version)))
 
     return handle
 
@@ -86,7 +86,7 @@ def serving(version: str) -> Handler:
 healthy = serving("default")
 
 
-class Breaking(httpx.AsyncByteStream):
+class Breaking(httpx2.AsyncByteStream):
     """An answer that breaks off behind its first lines."""
 
     def __init__(self, lines: Sequence[bytes]) -> None:
@@ -95,12 +95,12 @@ class Breaking(httpx.AsyncByteStream):
     async def __aiter__(self) -> AsyncIterator[bytes]:
         for line in self.lines:
             yield line
-        raise httpx.ReadError("connection reset")
+        raise httpx2.ReadError("connection reset")
 
 
 def breaking_after(count: int) -> Handler:
-    async def handle(body: dict[str, Any]) -> httpx.Response:
-        return httpx.Response(200, stream=Breaking(sample_lines(body)[:count]))
+    async def handle(body: dict[str, Any]) -> httpx2.Response:
+        return httpx2.Response(200, stream=Breaking(sample_lines(body)[:count]))
 
     return handle
 
@@ -108,19 +108,19 @@ def breaking_after(count: int) -> Handler:
 def without_drawing(error: str) -> Handler:
     """Cannot draw any row."""
 
-    async def handle(body: dict[str, Any]) -> httpx.Response:
+    async def handle(body: dict[str, Any]) -> httpx2.Response:
         lines = [{"row": row, "error": error} for row in range(len(body["rows"]))]
         text = "".join(f"{json.dumps(line)}\n" for line in (*lines, {"end": len(lines)}))
-        return httpx.Response(200, content=text.encode())
+        return httpx2.Response(200, content=text.encode())
 
     return handle
 
 
-async def down(body: dict[str, Any]) -> httpx.Response:
-    raise httpx.ConnectError("connection refused")
+async def down(body: dict[str, Any]) -> httpx2.Response:
+    raise httpx2.ConnectError("connection refused")
 
 
-async def hanging(body: dict[str, Any]) -> httpx.Response:
+async def hanging(body: dict[str, Any]) -> httpx2.Response:
     await asyncio.sleep(3600)
     raise AssertionError
 
@@ -129,7 +129,7 @@ def first(count: int, then: Handler, before: Handler) -> Handler:
     """`before` for the first `count` calls, `then` for the rest."""
     calls = 0
 
-    async def handle(body: dict[str, Any]) -> httpx.Response:
+    async def handle(body: dict[str, Any]) -> httpx2.Response:
         nonlocal calls
         calls += 1
         return await (before if calls <= count else then)(body)
@@ -174,8 +174,8 @@ def assert_each_once(completions: Sequence[Completion], requests: Sequence[Sampl
     assert drawn == asked
 
 
-async def failing(body: dict[str, Any]) -> httpx.Response:
-    return httpx.Response(500, text="engine died")
+async def failing(body: dict[str, Any]) -> httpx2.Response:
+    return httpx2.Response(500, text="engine died")
 
 
 async def until(is_so: Callable[[], bool]) -> None:

@@ -6,7 +6,7 @@ Unlike promtool's backfill, remote write carries staleness markers, so a series 
 import math
 from collections import defaultdict
 
-import httpx
+import httpx2
 import numpy as np
 
 SCRAPE_SECONDS = 30
@@ -43,7 +43,7 @@ class History:
         # Snappy's format for one literal, without any compression.
         body = _varint(len(request)) + b"\xfc" + (len(request) - 1).to_bytes(4, "little") + request
         headers = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-        answer = httpx.post(f"{url}/api/v1/write", content=body, headers=headers, timeout=300)
+        answer = httpx2.post(f"{url}/api/v1/write", content=body, headers=headers, timeout=300)
         assert answer.status_code == 204, answer.text
 
 

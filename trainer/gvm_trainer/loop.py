@@ -1,41 +1,39 @@
 """The training loop on rank 0, from the last checkpoint or the beginning to maxIterations.
 
-An iteration draws rollouts, trains on them and sends the new policy to the servers. With maxStaleness 1, the
-servers draw the next rollouts while the learner trains on the current ones, and they only stop to load the new weights.
+An iteration is *planned* (its prompts and their numbers of samples are chosen), *sampled* (its responses are drawn and
+judged), *trained* (the servers get the new weights) and *recorded*. Until it is trained, it is *open*.
+
+`maxStaleness` k allows k + 1 open iterations, so the servers draw later ones while the learner trains the oldest:
 
     servers   sample 1 | sample 2        | load 1 | sample 3        | load 2 | sample 4
     learner            | train 1, send 1 |        | train 2, send 2 |        | train 3, send 3
 
-The servers load at these fixed points, so the weights that draw a sample do not depend on which side finishes first.
-A checkpoint also contains the next iteration's samples, because the ledger has counted them.
+It also says whether a sync waits for responses. Up to 1 it does, as above. The weights that draw a sample then do not
+depend on which side finishes first, so a run can be repeated exactly. Above 1, the servers load in mid-response, and
+none waits for the longest. Iterations are still trained whole and in order, but timing decides which weights draw a
+token.
 
-With maxStaleness k above 1, the k iterations after the current one are open too, and the servers load in mid-response,
-so that none waits for the longest response. Iterations are still trained whole and in order, but timing decides which
-weights draw a token. A checkpoint contains the open plans, which the ledger has not counted, and they are drawn again.
+A checkpoint contains the open iterations. A resumed run trains on the sampled ones, and draws the planned ones again.
 
 A request to stop abandons sampling, a sync, an evaluation and an iteration's first update, but lets its later updates
 finish. So the weights are those of a whole iteration, and are saved.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, aclosing, closing, suppress
-from dataclasses import dataclass, field
-from functools import partial
+from dataclasses import dataclass
 
 from gvm_api.errors import InvalidInputError, refusals
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_api.wire import MOST_OPEN_ITERATIONS
 from gvm_host.concurrency import beside
-from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import Group, SampledBatch
-from gvm_tasks.prompts.mixture import prompt_order
+from gvm_tasks.datatypes.samples import Group, SampledBatch, SamplingPlan
 from gvm_tasks.prompts.prompt_set import PromptSet, remarks
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.watch import RewardWatch
-from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
-from gvm_trainer.method.schedules.open_iterations import OpenIterations, without_rollouts
+from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.records.iteration_metrics import Trained
@@ -67,7 +65,6 @@ class TrainingLoop:
     sft: SftPhase | None = None
     warnings: Sequence[str] = ()
     """Warnings about the inputs. They are issued when training starts, as the status shows only the latest message."""
-    open: OpenIterations = field(default_factory=OpenIterations)
 
     async def run(self) -> None:
         """Train until maxIterations or an early stop, and write the model.
@@ -82,7 +79,7 @@ class TrainingLoop:
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError), closing(self.upcoming), ExitStack() as at_end:
                 at_end.callback(full_collections.allow)
-                async with aclosing(self.open):
+                async with aclosing(state.open):
                     while self._continues(state):
                         await self._iterate(state)
                         self.checkpointer.check()
@@ -96,56 +93,73 @@ class TrainingLoop:
             self.reporter.conclude(message)
 
     async def _iterate(self, state: RunState) -> None:
-        """Sample, train, sync, evaluate and record."""
-        algorithm = self.spec.algorithm
+        """Take the next iteration through all its states."""
         self.reporter.restart_stopwatch()
-        if algorithm.max_staleness > 1:
-            await interruptible(self._plan_ahead(state))
-        batch = await interruptible(self._sample(state)) if state.ahead is None else state.ahead
-        if algorithm.max_staleness == 1 and batch.iteration < algorithm.max_iterations:
-            trained, state.ahead = await self._train_while_sampling(state, batch)
-        else:
-            trained, state.ahead = await self._train(batch), None
-        state.count(batch)
+        batch = await interruptible(self._plan_and_sample(state))
+        trained = await self._train(batch)
+        if state.open.planned and self.spec.algorithm.sync_waits_for_responses:
+            await self._sample_before_sync(state)
+        state.count(state.open.sampled.popleft())
         synced = await self._sync_unless_stopped(state, batch)
         scores = await self._evaluate(state) if self.spec.evaluates_after(state.iteration) else None
         await self._record(state, batch, trained, synced, scores)
 
-    async def _plan_ahead(self, state: RunState) -> None:
-        """Open the iterations that the weights on the servers are recent enough for."""
+    async def _plan_and_sample(self, state: RunState) -> SampledBatch:
+        """Open as many iterations as the staleness allows, and return the oldest once it is sampled."""
         algorithm = self.spec.algorithm
-        last = min(state.iteration + min(1 + algorithm.max_staleness, MOST_OPEN_ITERATIONS), algorithm.max_iterations)
-        self.open.begin(self._draw, state.planned)
-        for iteration in range(state.iteration + bool(state.ahead) + len(state.planned) + 1, last + 1):
-            plan = await self.schedule.plan(
-                await self._next_prompts(state),
-                iteration=iteration,
-                policy_version=state.iteration,
-                num_pending=sum(group.planned_size for batch in state.planned for group in batch.groups),
-            )
-            state.planned.append(without_rollouts(plan, self.upcoming.drawn))
-            self.open.begin(self._draw, state.planned)
-            self._work_beside_sampling(state, iteration=iteration + 1)
+        num_open = min(1 + algorithm.max_staleness, MOST_OPEN_ITERATIONS, algorithm.max_iterations - state.iteration)
+        state.open.draw(self._draw)  # those of a checkpoint
+        while len(state.open) < num_open:
+            if state.open.planned and algorithm.sync_waits_for_responses:  # the next plan can learn from its results
+                await self._sample(state)
+            await self._plan(state)
+        if not state.open.sampled:
+            await self._sample(state)
+        return state.open.sampled[0]
+
+    async def _plan(self, state: RunState) -> None:
+        """Open one more iteration."""
+        iteration = state.iteration + len(state.open) + 1
+        with self.reporter.timed("plan"):
+            prompts = await self.upcoming.draw(state.order)
+        plan = await self.schedule.plan(
+            prompts, iteration=iteration, policy_version=state.iteration, num_pending=state.open.num_pending
+        )
+        state.open.planned.append(plan)
+        state.open.draw(self._draw)
+        full_collections.allow()
+        # Another thread cannot share the processor of images.
+        if iteration < self.spec.algorithm.max_iterations and not self.spec.has_images:
+            self.upcoming.begin(state.order)
 
     async def _draw(self, plan: SamplingPlan) -> SampledBatch:
         with self.reporter.stopwatch.alongside("main"):
             return await self.schedule.sample(plan)
 
-    async def _sample(self, state: RunState) -> SampledBatch:
-        if state.planned:
-            with self.reporter.timed("main"):
-                batch = await self.open.take_oldest()
-            del state.planned[0]
-            batch = await self.schedule.finish(batch)
-        else:
-            batch = await self.schedule.run(
-                await self._next_prompts(state),
-                iteration=state.iteration + 1,
-                policy_version=state.iteration,
-                after_plan=partial(self._work_beside_sampling, state, iteration=state.iteration + 2),
-            )
+    async def _sample(self, state: RunState, *, stop_abandons: Callable[[], bool] = lambda: True) -> None:
+        """Wait for the oldest planned iteration, and count its results."""
+        with self.reporter.timed("main"):
+            batch = await interruptible(state.open.take_drawn(), when=stop_abandons)
         full_collections.defer()
-        return await self._check_reward(batch)
+        state.open.sampled.append(await self._check_reward(await self.schedule.finish(batch)))
+
+    async def _sample_before_sync(self, state: RunState) -> None:
+        """Send the new weights while the servers finish the planned iteration with those that they have.
+
+        If a stop abandoned it, the resumed run would draw it from newer weights than this one. Only GPUs do that: their
+        samples are not repeatable anyway, and their time is expensive. CPUs finish it, or else save nothing new.
+        """
+        with self.reporter.timed("sync"), suppress(StoppedError):
+            await interruptible(self.policy_sync.send_ahead(version=state.iteration + 1))
+        try:
+            await self._sample(state, stop_abandons=lambda: self._may_draw_again or bool(self.schedule.client.waiting))
+        except StoppedError:
+            if not self._may_draw_again:
+                raise
+
+    @property
+    def _may_draw_again(self) -> bool:
+        return self.spec.rollout.resources.num_gpus > 0
 
     async def _train(self, batch: SampledBatch) -> Trained:
         async with beside(self.reporter.record_samples(self.reward_watch.reported(batch))) as recording:
@@ -200,16 +214,6 @@ class TrainingLoop:
         if failure:
             raise failure
 
-    async def _next_prompts(self, state: RunState) -> list[Prompt]:
-        with self.reporter.timed("plan"):
-            return await self.upcoming.draw(state.order)
-
-    def _work_beside_sampling(self, state: RunState, *, iteration: int) -> None:
-        """Prepare this iteration's prompts, but not with images, whose processor another thread cannot share."""
-        full_collections.allow()
-        if iteration <= self.spec.algorithm.max_iterations and not self.spec.has_images:
-            self.upcoming.begin(state.order)
-
     async def _check_reward(self, batch: SampledBatch) -> SampledBatch:
         """End the run if the reward does not work, before a checkpoint contains unusable rollouts."""
         if fault := self.reward_watch.fault(batch):
@@ -262,40 +266,3 @@ class TrainingLoop:
     def _continues(self, state: RunState) -> bool:
         is_last = state.iteration >= self.spec.algorithm.max_iterations
         return not (is_last or self._ends_early(state) or stopping.is_requested())
-
-    async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch | None]:
-        """Train and send the new weights, while the servers draw the next rollouts from the policy that they have.
-
-        Everything that sampling needs from the learner and the allocator is read before training begins, and results
-        are reported after it has ended. So nothing depends on which of the two finishes first. The next rollouts
-        are None if a stop has abandoned them.
-        """
-        order_before, prompts = dict(state.order.state()), await self._next_prompts(state)
-        planning = self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.iteration)
-        plan = await interruptible(planning)
-        self._work_beside_sampling(state, iteration=batch.iteration + 2)
-        async with beside(self._draw(plan)) as sampling:
-            trained = await self._train(batch)
-            with self.reporter.timed("sync"), suppress(StoppedError):
-                await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
-            try:
-                with self.reporter.timed("main"):
-                    next_batch = await interruptible(sampling, when=self._stop_abandons_samples)
-            except StoppedError:
-                if not self._may_resample():
-                    raise
-                state.order = prompt_order(self.spec, self.training.sizes, order_before, self.training.removed)
-                return trained, None
-        full_collections.defer()
-        return trained, await self._check_reward(await self.schedule.finish(next_batch))
-
-    def _may_resample(self) -> bool:
-        """Whether a stop may save an iteration although the resumed run will sample from newer weights than this one.
-
-        Only with GPUs, whose samples are not repeatable anyway, and whose time is expensive.
-        """
-        return self.spec.rollout.resources.num_gpus > 0
-
-    def _stop_abandons_samples(self) -> bool:
-        """Whether a stop gives up the samples drawn ahead: they can be drawn again, or the servers are gone."""
-        return self._may_resample() or self.schedule.client.waiting is not None

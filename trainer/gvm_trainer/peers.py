@@ -34,7 +34,7 @@ async def connect_to_peers(
 ) -> Peers:
     """Connect to the servers and the allocator at the addresses in the environment."""
     spec, concurrency = job.spec, job.spec.rollout.fixed_concurrency
-    sync = weight_sync(spec.weight_sync, settings, mid_response=spec.algorithm.max_staleness > 1)
+    sync = weight_sync(spec.weight_sync, settings, mid_response=not spec.algorithm.sync_waits_for_responses)
     stack.callback(sync.close)
     client = await stack.enter_async_context(
         RolloutClient(

@@ -10,6 +10,7 @@ from gvm_runs.verdicts.best import best_of
 from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_tasks.prompts.mixture import MixtureOrder
 from gvm_tasks.prompts.order import PromptOrder
+from gvm_trainer.open_iterations import OpenIterations
 
 
 @dataclass(kw_only=True, slots=True)
@@ -19,10 +20,7 @@ class RunState:
     order: PromptOrder | MixtureOrder
     iteration: int = 0
     """Number of iterations that have been trained."""
-    ahead: SampledBatch | None = None
-    """The next iteration's rollouts, if they were drawn while the learner trained."""
-    planned: list[SampledBatch] = field(default_factory=list)
-    """The open iterations in their order, without rollouts. Empty unless maxStaleness is above 1."""
+    open: OpenIterations = field(default_factory=OpenIterations)
     sft: SftRecord | None = None
     """The supervised steps so far. Only known until the run resumes after an iteration."""
     samples_total: int = 0

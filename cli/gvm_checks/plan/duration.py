@@ -175,7 +175,7 @@ def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_by
     else:  # with http, the other servers get them from the first ones, at the same time
         num_copies = min(num_servers, RELAY_FAN_OUT) if spec.weight_sync.backend == "http" else num_servers
         seconds, bound = num_copies * per_server / assumed.network, "the learner's network"
-        if not spec.syncs_adapter and spec.algorithm.max_staleness <= 1:
+        if not spec.syncs_adapter and spec.algorithm.sync_waits_for_responses:
             bound += "; weightSync.backend nccl sends from GPU to GPU"
     if spec.merges_on_servers:
         seconds += model_bytes / assumed.disk

@@ -151,6 +151,11 @@ class AlgorithmSpec(SpecPart):
         return "raft" if self.name in ("raft", "raftpp") else "rloo"
 
     @property
+    def sync_waits_for_responses(self) -> bool:
+        """Whether servers finish their responses before they load new weights."""
+        return self.max_staleness <= 1
+
+    @property
     def fits_baseline(self) -> bool:
         """Whether the baseline is fitted on earlier iterations. It then needs each prompt's estimated rate."""
         return self.baseline != "group"

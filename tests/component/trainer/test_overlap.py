@@ -173,7 +173,7 @@ def test_with_a_lead_a_killed_run_counts_each_sample_once_and_skips_no_prompt(tm
     saved = json.loads((run_dir / "checkpoints/iteration-000002/loop.json").read_text())["planned"]
     assert [batch["iteration"] for batch in saved] == [3, 4, 5, 6, 7]
     run(file, run_dir, update=at_once, draw=at_once)
-    planned = [[g["prompt"]["id"] for g in batch["groups"] for _ in range(g["planned_size"])] for batch in saved]
+    planned = [[choice["id"] for choice in plan["choices"] for _ in range(choice["size"])] for plan in saved]
     assert trained_prompts(run_dir)[2:7] == planned
     records, totals = lines(run_dir)[1:], ledger(run_dir, 9)
     assert [line.staleness for line in records] == [0, 1, 0, 1, 2, 3, 4, 5, 5]

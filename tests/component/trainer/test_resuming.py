@@ -6,7 +6,7 @@ import threading
 from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import httpx
+import httpx2
 import pytest
 from job_cases import job_with
 from mirrored_runs import MirroredRun, checkpoint_names, inputs_of
@@ -281,7 +281,7 @@ def test_a_run_with_a_checkpoint_outlasts_a_store_that_stays_away(run_in, monkey
 
 def test_an_allocator_on_a_new_volume_hears_of_the_restore(run_in, tmp_path):
     run, database = run_in("a"), Store(tmp_path / "allocator.sqlite")
-    transport = httpx.ASGITransport(create_app(database, "token", run_dir=run.path))
+    transport = httpx2.ASGITransport(create_app(database, "token", run_dir=run.path))
 
     async def restore():
         allocator = AllocatorClient("http://allocator", job="j", token="token", timeout_seconds=60, transport=transport)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 import torch
 from starlette.applications import Starlette
@@ -62,13 +62,13 @@ def announce(learner: FileServer, folder: Path, version: int) -> tuple[Shard, di
     return shard, announced | {"path": "/on/another/machine"}
 
 
-def post(*bodies: Any) -> list[httpx.Response]:
+def post(*bodies: Any) -> list[httpx2.Response]:
     """The answers of one server."""
     app = Starlette(routes=[Route("/health", lambda _: PlainTextResponse("well"))])
     app.add_middleware(PrefetchEndpoint)
 
-    async def call() -> list[httpx.Response]:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://server") as http:
+    async def call() -> list[httpx2.Response]:
+        async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app), base_url="http://server") as http:
             assert (await http.get("/health")).text == "well"
             return [await http.post(PATH, json=body) for body in bodies]
 

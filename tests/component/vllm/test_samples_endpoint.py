@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Callable
 from types import SimpleNamespace
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 from starlette.applications import Starlette
@@ -75,16 +75,16 @@ def request(seed: int, *tokens: int) -> SampleRequest:
 
 def ask(engine: FakeEngine, *requests: SampleRequest) -> list[Completion | NotDrawn]:
     async def collect() -> list[Completion | NotDrawn]:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(app_of(engine))) as http:
+        async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app_of(engine))) as http:
             answers = samples_api.stream(http, URL, requests, PARAMS, silence_seconds=5)
             return [answer async for answer in answers]
 
     return asyncio.run(collect())
 
 
-def post(engine: FakeEngine, body: bytes) -> httpx.Response:
-    async def call() -> httpx.Response:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(app_of(engine)), base_url=URL) as http:
+def post(engine: FakeEngine, body: bytes) -> httpx2.Response:
+    async def call() -> httpx2.Response:
+        async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app_of(engine)), base_url=URL) as http:
             return await http.post(PATH, content=body)
 
     return asyncio.run(call())
@@ -261,7 +261,7 @@ def test_a_client_that_goes_away_in_mid_call_is_not_answered() -> None:
 
 def test_other_requests_pass_through() -> None:
     async def call() -> list[tuple[int, str]]:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(app_of(FakeEngine())), base_url=URL) as http:
+        async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app_of(FakeEngine())), base_url=URL) as http:
             answers = [await http.get(PATH), await http.post("/v1/completions")]
             return [(answer.status_code, answer.text) for answer in answers]
 

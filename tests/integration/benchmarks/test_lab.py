@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import torch
 from tests.support.job_files import parse_settings, set_fields
@@ -93,7 +93,7 @@ def test_the_learner_s_client_draws_through_the_lab_s_endpoints(
                 concurrency=100,
                 timeout_seconds=60.0,
                 retries=0,
-                transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app),
+                transport=httpx2.ASGITransport(SamplerServer(sampler, worker, tokenizer).app),
             ) as client:
                 client.expected_version = 7
                 sampler.load([(name, p.clone()) for name, p in sampler.model.named_parameters()], 7)

@@ -10,7 +10,7 @@ import tomllib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 import yaml
@@ -71,7 +71,7 @@ def rules_by(tmp_path: Path, allocation: AllocationSpec, family: Family = "raft"
     store = Store(tmp_path / "allocator.db")
 
     async def ask() -> Rules:
-        transport = httpx.ASGITransport(create_app(store, "secret"))
+        transport = httpx2.ASGITransport(create_app(store, "secret"))
         async with AllocatorClient(
             "http://allocator", job="j", token="secret", timeout_seconds=5.0, transport=transport
         ) as client:

@@ -12,7 +12,7 @@ import sys
 from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from examples.openenv.session import OpenEnvSession
 from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
@@ -39,7 +39,7 @@ def serving(folder, app, python=sys.executable, **variables):
         command = [python, "-m", "uvicorn", "--app-dir", EXAMPLES / folder, "--fd", str(descriptor), app]
         server = subprocess.Popen(command, pass_fds=[descriptor], env=os.environ | variables)
     try:
-        httpx.get(f"{url}/docs", timeout=180).raise_for_status()
+        httpx2.get(f"{url}/docs", timeout=180).raise_for_status()
         yield url
     finally:
         server.kill()
@@ -102,7 +102,7 @@ def test_tests_that_would_not_run_are_refused(judge, tests, says):
 
 def test_an_absent_sandbox_is_an_outage(tmp_path):
     with serving("unit_tests", "judge:app", PATH=str(tmp_path)) as url:
-        reply = httpx.post(f"{url}/score", json={"response": RIGHT, "label": TESTS}, timeout=60)
+        reply = httpx2.post(f"{url}/score", json={"response": RIGHT, "label": TESTS}, timeout=60)
     assert of_response(reply.status_code, reply.headers) is not None
     assert "install bubblewrap" in reply.text
 

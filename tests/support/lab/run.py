@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, nullcontext
 from functools import partial
 from pathlib import Path
 
-import httpx
+import httpx2
 from tests.support.lab.sampler import Sampler
 from tests.support.lab.server import SamplerServer
 from torch import Tensor
@@ -159,7 +159,7 @@ async def _in_this_process(
             stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),
             stop_strings=spec.rollout.stop,
             before_use=wake,
-            transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app) if is_here else None,
+            transport=httpx2.ASGITransport(SamplerServer(sampler, worker, tokenizer).app) if is_here else None,
         )
     )
     routes = create_app(store, settings.allocator_token, run_dir=settings.run_dir)
@@ -169,7 +169,7 @@ async def _in_this_process(
             job=job.metadata.name,
             token=settings.allocator_token,
             timeout_seconds=spec.allocator.request_timeout_seconds,
-            transport=httpx.ASGITransport(routes),
+            transport=httpx2.ASGITransport(routes),
         )
     )
     return Peers(client=client, allocator=allocator, sync=InProcessSync(sampler))

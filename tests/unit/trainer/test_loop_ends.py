@@ -19,7 +19,7 @@ from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.iteration import EvaluationScore, Synced
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_fingerprint import describe_model
-from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, SamplingPlan, Variances
 from gvm_tasks.prompts.order import PromptOrder
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
@@ -55,14 +55,15 @@ class ScheduleWithoutVerdicts:
     def __init__(self, sampling: Callable[[], Coroutine[Any, Any, object]] = at_once) -> None:
         self._sampling = sampling
 
-    async def run(self, prompts: Sequence[Prompt], *, iteration: int, **_: Any) -> SampledBatch:
-        return sampled(prompts, iteration)
+    client = SimpleNamespace(waiting=None)
 
-    plan = run
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, **_: Any) -> SamplingPlan:
+        groups = [Group(prompt=prompt) for prompt in prompts]
+        return SamplingPlan(iteration=iteration, policy_version=2, groups=groups, sizes=[4], figures=PLAN)
 
-    async def sample(self, plan: SampledBatch) -> SampledBatch:
+    async def sample(self, plan: SamplingPlan) -> SampledBatch:
         await self._sampling()
-        return plan
+        return sampled([group.prompt for group in plan.groups], plan.iteration)
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         return batch
@@ -124,8 +125,9 @@ def third_iteration(
         guard=nobody,
         reporter=cast(Any, recorder),
     )
-    ahead = sampled([PROMPT], iteration=3) if max_staleness else None
-    asyncio.run(loop._iterate(RunState(order=PromptOrder(num_prompts=1, seed=0), iteration=2, ahead=ahead)))
+    state = RunState(order=PromptOrder(num_prompts=1, seed=0), iteration=2)
+    state.open.sampled.extend([sampled([PROMPT], iteration=3)] * max_staleness)
+    asyncio.run(loop._iterate(state))
 
 
 def test_an_iteration_without_a_verdict_ends_the_run_as_bad_input_and_keeps_its_samples() -> None:
@@ -166,7 +168,7 @@ def test_a_run_is_running_during_its_first_evaluation() -> None:
         await lose_the_servers()
 
     parts: dict[str, Any] = {
-        "schedule": SimpleNamespace(run=sample),
+        "schedule": SimpleNamespace(plan=sample),
         "reward_watch": RewardWatch(spec_of(), cast(Any, None), needs_positive_rewards=False),
         "updater": None,
         "guard": SimpleNamespace(verdict=lambda _: SimpleNamespace(ends_run=False)),

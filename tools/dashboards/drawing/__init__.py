@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 from playwright.sync_api import Browser
 
 from tools.dashboards.substitution import View
@@ -84,7 +84,7 @@ def _answer(prometheus: str, target: Mapping[str, Any], view: View, end: float) 
     is_instant = target.get("instant", False)
     times = {"time": end} if is_instant else {"start": end - view.seconds, "end": end, "step": view.step}
     url = f"{prometheus}/api/v1/{'query' if is_instant else 'query_range'}"
-    answer = httpx.post(url, data={"query": view.fill(target["expr"]), **times}, timeout=60).json()
+    answer = httpx2.post(url, data={"query": view.fill(target["expr"]), **times}, timeout=60).json()
     if answer["status"] != "success":
         raise RuntimeError(f"{target['expr']}: {answer['error']}")
     return list(answer["data"]["result"])

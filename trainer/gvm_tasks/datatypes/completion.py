@@ -39,6 +39,11 @@ class Completion:
         return [self.policy_version, *(version for _, version in self.switches)]
 
     @property
+    def num_reread(self) -> int:
+        """See `Rollout.num_reread`. The prompt counts in full, even if the samples of a group share it."""
+        return sum(len(self.request.token_ids) + start for start, _ in self.switches)
+
+    @property
     def later_versions(self) -> int:
         """See `Rollout.later_versions`."""
         steps = zip(self.switches, self.versions, strict=False)

@@ -114,6 +114,8 @@ class Rollout:
     """Of the weights that drew its first token."""
     later_versions: int = 0
     """By how many versions the weights were later than that, summed over its tokens. Not saved."""
+    num_reread: int = 0
+    """Tokens that a server read again, because a sync in mid-response had emptied its cache. Not saved."""
     server: str = ""
     """URL of the server that drew its last turn. Not saved."""
     reward: float | None = None
@@ -274,6 +276,20 @@ class PlanFigures:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SamplingPlan:
+    """An iteration's prompts with their numbers of samples."""
+
+    iteration: int
+    policy_version: int
+    groups: list[Group]
+    sizes: Sequence[int]
+    """Number of rollouts to draw for each group."""
+    figures: PlanFigures
+    sampling_seconds: float = 0.0
+    """Time that was spent on sampling to make the plan."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class SampledBatch:
     """All prompts of an iteration with their judged rollouts."""
 
@@ -287,8 +303,6 @@ class SampledBatch:
     sampling_seconds: float
     realised: Variances | None = None
     """Variance of the gradient, if the schedule measures it before training."""
-    indices: Sequence[int] = field(default_factory=list)
-    """Of the prompts in the training set. Only known while the rollouts are still to be drawn."""
 
     @property
     def rollouts(self) -> list[Rollout]:

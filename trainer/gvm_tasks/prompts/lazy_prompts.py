@@ -3,7 +3,7 @@
 import bisect
 import itertools
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from typing import overload
 
@@ -135,6 +135,16 @@ def prompts_at(prompts: Sequence[Prompt], indices: Sequence[int]) -> list[Prompt
         found += part.at(own) if isinstance(part, LazyPrompts) else [part[index] for index in own]
         start += len(part)
     return found
+
+
+def prompts_with_ids(prompts: Sequence[Prompt], ids: Container[str]) -> dict[str, Prompt]:
+    """Those of the prompts that have one of these IDs. Looks at all rows, but renders only those."""
+    every = (
+        each.id
+        for part in source_parts(prompts)
+        for each in (map(part.problem_at, range(len(part))) if isinstance(part, LazyPrompts) else part)
+    )
+    return {prompt.id: prompt for prompt in prompts_at(prompts, [at for at, each in enumerate(every) if each in ids])}
 
 
 def source_parts(prompts: Sequence[Prompt]) -> Sequence[Sequence[Prompt]]:

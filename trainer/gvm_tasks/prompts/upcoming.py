@@ -37,8 +37,6 @@ class UpcomingPrompts:
         self._prompts, self._num, self._anticipated = prompts, num, anticipated
         self._needs_process = beside_training and num >= _WORTH_A_PROCESS
         self._process: PreparingProcess | None = None
-        self.drawn: list[int] = []
-        """The indices of the prompts that `draw` returned last."""
         self._indices: list[int] = []
         self._preparing: asyncio.Task[list[Prompt]] | None = None
 
@@ -50,7 +48,7 @@ class UpcomingPrompts:
 
     async def draw(self, order: PromptOrder | MixtureOrder) -> list[Prompt]:
         """The next prompts of `order`."""
-        self.drawn = indices = order.draw(self._num)
+        indices = order.draw(self._num)
         if self._preparing is None or indices != self._indices:
             self.close()
             return await self._prepare(indices)

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Sequence
 from types import TracebackType
 from typing import Any, Self
 
-import httpx
+import httpx2
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt, wait_exponential
 
 from gvm_api import wire
@@ -74,7 +74,7 @@ class AllocatorClient:
         timeout_seconds: float,
         attempts: int = 44,
         first_wait_seconds: float = 0.25,
-        transport: httpx.AsyncBaseTransport | None = None,
+        transport: httpx2.AsyncBaseTransport | None = None,
     ) -> None:
         self._root, self._url = url, f"{url}/v1/jobs/{job}"
         self.num_retries = 0
@@ -84,7 +84,7 @@ class AllocatorClient:
         self._has_missed_a_report = False
         self._attempts, self._timeout_seconds = attempts, timeout_seconds
         self._wait = wait_exponential(multiplier=first_wait_seconds, max=15.0)
-        self._http = httpx.AsyncClient(
+        self._http = httpx2.AsyncClient(
             headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
             transport=transport,
             trust_env=False,  # a proxy could not reach the allocator
@@ -112,7 +112,7 @@ class AllocatorClient:
     async def _why_not_ready(self) -> str:
         try:
             (await self._http.get(f"{self._root}/readyz", timeout=5.0)).raise_for_status()
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             return f"allocator {self._root}: {error!r}"
         return ""
 
@@ -214,19 +214,19 @@ class AllocatorClient:
 
     async def _send_once(self, method: str, path: str, content: str | None, timeout_seconds: float) -> Any:
         try:
-            # httpx's base_url would add a slash to the job's own address.
+            # httpx2's base_url would add a slash to the job's own address.
             response = await self._http.request(method, self._url + path, content=content, timeout=timeout_seconds)
-        except httpx.TimeoutException as error:
+        except httpx2.TimeoutException as error:
             raise _UnavailableError(f"no answer within {timeout_seconds:g} s ({type(error).__name__})") from error
-        except httpx.RequestError as error:
+        except httpx2.RequestError as error:
             raise _UnavailableError(f"{type(error).__name__} {error}") from error
-        if response.status_code == httpx.codes.INSUFFICIENT_STORAGE:
+        if response.status_code == httpx2.codes.INSUFFICIENT_STORAGE:
             raise StorageError(errno.ENOSPC, _error_detail(response))
-        if response.status_code >= 500 or response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+        if response.status_code >= 500 or response.status_code == httpx2.codes.TOO_MANY_REQUESTS:
             raise _UnavailableError(f"status {response.status_code}: {response.text[:200]}")
         if not response.is_success:
             message = f"{method} {response.url} was refused, {response.status_code}: {response.text[:500]}"
-            if response.status_code == httpx.codes.UNPROCESSABLE_ENTITY:
+            if response.status_code == httpx2.codes.UNPROCESSABLE_ENTITY:
                 raise RefusedError(message, _error_detail(response))
             raise AllocatorError(message)
         try:
@@ -240,7 +240,7 @@ def _json(body: Contract) -> str:
     return body.model_dump_json(exclude_none=True)
 
 
-def _error_detail(response: httpx.Response) -> str:
+def _error_detail(response: httpx2.Response) -> str:
     try:
         return str(response.json()["detail"])
     except ValueError, LookupError, TypeError:

@@ -1,22 +1,73 @@
-"""Iterations that were drawn or planned ahead, as JSON in a checkpoint. Arrays are written in base64.
+"""Open iterations as JSON in a checkpoint.
 
-Prompts are written without their rows, which are only needed until a rollout has been judged.
+A planned one names its prompts by ID. A sampled one has them without their rows, which are only needed until a rollout
+has been judged. Arrays are written in base64.
 """
 
 import base64
+from collections.abc import Sequence
 from dataclasses import fields
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
 import numpy as np
 from pydantic import PlainSerializer, PlainValidator, TypeAdapter
 
+from gvm_api.base import Contract
 from gvm_tasks.datatypes.frame import NO_FRAME, Frame
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch, SamplingPlan
 
 _ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
 _PROMPT_FIELDS = ("id", "text", "answer", "source")
+_ESTIMATES = ("accept_rate", "predicted_rate", "predicted_disagreement", "chance")
 _PLAN = TypeAdapter(PlanFigures)
+
+
+class SavedChoice(Contract):
+    """A prompt of a plan with its number of samples. The other fields are those of `Group`."""
+
+    id: str
+    size: int
+    accept_rate: float
+    predicted_rate: float | None = None
+    predicted_disagreement: float | None = None
+    chance: float | None = None
+
+
+class SavedPlan(Contract):
+    """A `SamplingPlan`."""
+
+    iteration: int
+    choices: list[SavedChoice]
+    figures: PlanFigures
+
+    @classmethod
+    def of(cls, plan: SamplingPlan) -> Self:
+        """What a checkpoint keeps of the plan."""
+        choices = [
+            SavedChoice(id=group.prompt.id, size=size, **_estimates(group))
+            for group, size in zip(plan.groups, plan.sizes, strict=True)
+        ]
+        return cls(iteration=plan.iteration, choices=choices, figures=plan.figures)
+
+    def reopened(self, prompts: Sequence[Prompt], policy_version: int) -> SamplingPlan:
+        """The plan for these weights to draw. `prompts` are those that `ids` name, in their order."""
+        return SamplingPlan(
+            iteration=self.iteration,
+            policy_version=policy_version,
+            groups=[Group(prompt=p, **_estimates(choice)) for p, choice in zip(prompts, self.choices, strict=True)],
+            sizes=[choice.size for choice in self.choices],
+            figures=self.figures,
+        )
+
+    @property
+    def ids(self) -> list[str]:
+        """Those of its prompts."""
+        return [choice.id for choice in self.choices]
+
+
+def _estimates(source: Group | SavedChoice) -> dict[str, Any]:
+    return {name: getattr(source, name) for name in _ESTIMATES}
 
 
 def _write(batch: SampledBatch) -> dict[str, Any]:
@@ -40,7 +91,7 @@ def _write_group(group: Group) -> dict[str, Any]:
 def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
-    del entries["server"], entries["is_at_fault"], entries["later_versions"]
+    del entries["server"], entries["is_at_fault"], entries["later_versions"], entries["num_reread"]
     if rollout.frame == NO_FRAME:
         del entries["frame"]
     if rollout.episode is None:

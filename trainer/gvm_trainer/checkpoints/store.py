@@ -30,16 +30,17 @@ from gvm_trainer.allocation.journal import JournalEntry
 from gvm_trainer.checkpoints.identity import record_identity
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.migrations.loop_state import upgraded_loop_state
-from gvm_trainer.checkpoints.saved_batch import SavedBatch
+from gvm_trainer.checkpoints.saved_batch import SavedBatch, SavedPlan
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 12
+FORMAT = 13
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and convert the older
 ones in `migrations`. Each format lacks what the later ones have added:
 
     format  release  added
+    13      0.14.0   open iterations as `sampled` and `planned`, whose prompts are named by ID
     12      0.13.0   `pins` in place of `conventions`, the questions kept for evaluation, graded rewards, open plans
     11      0.12.0   the levels and the ranges of rewards by source, and the group size so far
     10      0.11.0   recent rewards instead of their range, and which groups were useful
@@ -78,10 +79,9 @@ class LoopState(Contract):
     allocator: Snapshot
     allocator_journal: tuple[JournalEntry, ...] = ()
     """The changes that follow the snapshot. Only a checkpoint that was written during a stop has any."""
-    ahead: SavedBatch | None = None
-    """The next iteration's rollouts if they are already drawn and counted."""
-    planned: tuple[SavedBatch, ...] = ()
-    """See `RunState.planned`. The allocator has granted their samples, but not counted them."""
+    sampled: tuple[SavedBatch, ...] = ()
+    planned: tuple[SavedPlan, ...] = ()
+    """See `OpenIterations`."""
 
     @classmethod
     def read(cls, text: str) -> Self:

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 
 from gvm_api import env
 from gvm_api.errors import InvalidInputError
@@ -92,7 +92,7 @@ def run_with_servers(learner_command: Sequence[str], spec: JobSpec, urls: Sequen
         for index, url in enumerate(urls):
             servers.append(_start_server(spec, index, url))
             stack.callback(servers[-1].kill)
-        with httpx.Client(timeout=5.0, trust_env=False) as http:
+        with httpx2.Client(timeout=5.0, trust_env=False) as http:
             for url in urls:
                 while not _is_up(http, url):
                     _check(servers)
@@ -124,10 +124,10 @@ def _start_server(spec: JobSpec, index: int, url: str) -> _Child:
     return _Child(command, variables | {env.PORT: port}, prefix=f"[server {index}] ")
 
 
-def _is_up(http: httpx.Client, url: str) -> bool:
+def _is_up(http: httpx2.Client, url: str) -> bool:
     try:
         return http.get(f"{url}/health").is_success
-    except httpx.TransportError:
+    except httpx2.TransportError:
         return False
 
 

@@ -213,7 +213,7 @@ class Reporter:
     def restart_stopwatch(self) -> None:
         """Begin to measure an iteration."""
         self.stopwatch.restart()
-        self._client.usage.restart()
+        self._client.usage.restart(now=asyncio.get_running_loop().time())
 
     def fraction(self, stage: str, fraction: float) -> None:
         """Report the completed fraction of a stage, 0 to 1. Ignored for a stage that runs next to the current one."""
@@ -305,8 +305,7 @@ class Reporter:
             "time": time.time(),
             "elapsed_seconds": state.elapsed_seconds,
         }
-        # Idle time is measured, so it bounds the estimate, which counts a sample's time only when the sample ends.
-        return line.model_copy(update=idle | times | {"unused_rollout": max(unused, idle["idle_rollout"])})
+        return line.model_copy(update=idle | times | {"unused_rollout": unused})
 
     def show(self, line: IterationRecord) -> None:
         """Report a finished iteration as the newest one, also if a run resumes after it."""

@@ -5,7 +5,7 @@ import os
 import socket
 from collections.abc import Iterable, Sequence
 
-import httpx
+import httpx2
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector, CollectorRegistry
@@ -25,7 +25,7 @@ class _Servers(Collector):
     def __init__(self, urls: Sequence[str]) -> None:
         self._urls = urls
         # Eight servers that hang must not use up Prometheus' default timeout of 10 s.
-        self._http = httpx.Client(timeout=1.0, trust_env=False, headers={"Connection": "close"})
+        self._http = httpx2.Client(timeout=1.0, trust_env=False, headers={"Connection": "close"})
 
     def collect(self) -> Iterable[Metric]:
         families: dict[str, Metric] = {}
@@ -39,7 +39,7 @@ class _Servers(Collector):
     def _scrape(self, url: str) -> list[Metric]:
         try:
             text = self._http.get(f"{url}/metrics").raise_for_status().text
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             logger.warning("this scrape lacks the metrics of server %s: %r", url, error)
             return []
         return [family for family in text_string_to_metric_families(text) if family.name.startswith("vllm:")]

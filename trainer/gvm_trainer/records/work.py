@@ -23,7 +23,8 @@ def sampling_work(groups: Sequence[Group], sharing: Sharing | None, *, tokens_pr
     else:
         prompts = (len(g.prompt.token_ids) * len({r.stage for r in g.rollouts if 0 not in r.starts}) for g in groups)
         prefilled = sum(prompts) + sum(len(r.token_ids) for r in rollouts) - generated
-    return Work(predicted=tokens_predicted, prefilled=prefilled, generated=generated)
+    reread = sum(r.num_reread for r in rollouts)
+    return Work(predicted=tokens_predicted, prefilled=prefilled + reread, generated=generated)
 
 
 def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool) -> Work:

@@ -8,7 +8,7 @@ from contextlib import aclosing
 from dataclasses import replace
 from typing import Protocol
 
-import httpx
+import httpx2
 
 from gvm_api.outages.errors import with_causes
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
@@ -73,12 +73,12 @@ class _Call:
                     yield sample
         except ServerGoneError as error:
             end = CallEnd(str(error), counts=False)
-        except (httpx.HTTPError, TimeoutError, UnusableAnswerError, ServerError) as error:
+        except (httpx2.HTTPError, TimeoutError, UnusableAnswerError, ServerError) as error:
             if isinstance(error, RolloutError):
                 raise
             self._dispatcher.record_failure(server, _describe(error))
             # If no server accepted the call, one may be starting: this is limited by time, not by attempts.
-            is_lost = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+            is_lost = isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
             suspect = server.url if not self._is_pinned and self._dispatcher.has_healthy_server() else ""
             # A broken server is often the first with free places, and would use up the retries of the same samples.
             counts = not is_lost and not (suspect and server.num_failures > 1)
@@ -147,11 +147,11 @@ class _Call:
 
 
 def _describe(error: Exception) -> str:
-    if isinstance(error, httpx.HTTPStatusError):
+    if isinstance(error, httpx2.HTTPStatusError):
         return f"HTTP {error.response.status_code}: {error.response.text[:300]}"
-    if isinstance(error, httpx.ConnectError) and (cause := _system_error(error)):
+    if isinstance(error, httpx2.ConnectError) and (cause := _system_error(error)):
         return f"{type(error).__name__}: {cause}"
-    if isinstance(error, httpx.HTTPError | TimeoutError):
+    if isinstance(error, httpx2.HTTPError | TimeoutError):
         return f"{type(error).__name__}: {error}".removesuffix(": ")
     return str(error)
 

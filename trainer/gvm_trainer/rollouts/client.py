@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from functools import partial
 from typing import Self
 
-import httpx
+import httpx2
 
 from gvm_api import env
 from gvm_api.progress import Waiting
@@ -80,7 +80,7 @@ class RolloutClient:
         on_stale: Callable[[str], Coroutine[None, None, None]] | None = None,
         before_use: Callable[[], Awaitable[bool]] | None = None,
         lookup_seconds: float = LOOKUP_SECONDS,
-        transport: httpx.AsyncBaseTransport | None = None,
+        transport: httpx2.AsyncBaseTransport | None = None,
     ) -> None:
         if not urls:
             raise ValueError("urls: at least one rollout server is needed")
@@ -99,10 +99,10 @@ class RolloutClient:
             spare_places=None if concurrency else num_probes,
         )
         self.usage = self._dispatcher.usage
-        self.http = httpx.AsyncClient(
+        self.http = httpx2.AsyncClient(
             headers=env.authorization(),
             timeout=http_timeout(timeout_seconds),
-            limits=httpx.Limits(max_connections=None, keepalive_expiry=KEEPALIVE_SECONDS),
+            limits=httpx2.Limits(max_connections=None, keepalive_expiry=KEEPALIVE_SECONDS),
             transport=transport,
             trust_env=False,
         )

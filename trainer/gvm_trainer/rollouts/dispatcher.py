@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 
-import httpx
+import httpx2
 
 from gvm_api.progress import Waiting
 from gvm_tasks.datatypes.completion import Completion
@@ -72,7 +72,7 @@ class Dispatcher:
         """Look up the servers' addresses now."""
         self._update(await self._names.look_up())
 
-    async def first_unhealthy(self, http: httpx.AsyncClient) -> str:
+    async def first_unhealthy(self, http: httpx2.AsyncClient) -> str:
         """The first server that fails its health check, with the cause. Empty if all pass."""
         await self.look_up()
         if not self._fleet.urls:
@@ -85,7 +85,7 @@ class Dispatcher:
                 if self._spare_places is not None and "places" in info:  # rollout.image may be older
                     most = max(1, info["places"] - self._spare_places)
                     self._fleet.concurrency = self._cache_room.most = self.usage.concurrency = most
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             return f"rollout server {url}: {error!r}"
         return ""
 

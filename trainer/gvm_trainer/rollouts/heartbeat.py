@@ -9,7 +9,7 @@ import logging
 import time
 from collections.abc import Callable, Sequence
 
-import httpx
+import httpx2
 
 from gvm_api.progress import Waiting
 
@@ -24,7 +24,7 @@ _PATH = "/weight_info"
 class Heartbeat:
     """Asks each server for a sign of life. `urls` gives the current servers."""
 
-    def __init__(self, http: httpx.AsyncClient, urls: Callable[[], Sequence[str]]) -> None:
+    def __init__(self, http: httpx2.AsyncClient, urls: Callable[[], Sequence[str]]) -> None:
         self._http, self._urls = http, urls
         self._misses: dict[str, list[float]] = {}
         """When the unanswered requests to each server were sent, as Unix times."""
@@ -50,12 +50,12 @@ class Heartbeat:
         sent = time.time()
         try:
             await self._http.get(url + _PATH, timeout=TIMEOUT_SECONDS)
-        except httpx.TimeoutException:
+        except httpx2.TimeoutException:
             misses = self._misses.setdefault(url, [])
             misses.append(sent)
             if len(misses) == NUM_MISSES:
                 logger.warning("rollout server %s has not answered for %.0f s", url, time.time() - misses[0])
-        except httpx.HTTPError:  # calls to it fail at once too, and are reported then
+        except httpx2.HTTPError:  # calls to it fail at once too, and are reported then
             self._misses.pop(url, None)
         else:
             self._misses.pop(url, None)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-import httpx
+import httpx2
 
 from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_trainer.rollouts.servers import RolloutError
@@ -55,12 +55,12 @@ def read_version(request: SampleRequest, label: str) -> int | NotDrawn:
     return int(label)
 
 
-async def raise_for_status(url: str, response: httpx.Response) -> None:
-    """Raise RolloutError if every server would reject the request, and httpx's error for other failures."""
+async def raise_for_status(url: str, response: httpx2.Response) -> None:
+    """Raise RolloutError if every server would reject the request, and httpx2's error for other failures."""
     if not response.is_error:
         return
     await response.aread()
-    if response.is_client_error and response.status_code != httpx.codes.TOO_MANY_REQUESTS:
+    if response.is_client_error and response.status_code != httpx2.codes.TOO_MANY_REQUESTS:
         raise RolloutError(
             f"rollout server {url} rejected a request ({response.status_code}): {response.text.strip()[:500]}"
         )

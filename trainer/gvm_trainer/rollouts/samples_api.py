@@ -11,7 +11,7 @@ import binascii
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 from pydantic_core import from_json
 
@@ -49,7 +49,7 @@ def silence_limit(max_tokens: int, *, floor_seconds: float) -> float:
 
 
 async def stream(
-    http: httpx.AsyncClient,
+    http: httpx2.AsyncClient,
     url: str,
     requests: Sequence[SampleRequest],
     params: SamplingParams,
@@ -75,10 +75,10 @@ async def stream(
     Raises:
         RolloutError: the server rejects the call, as every server would.
         UnusableAnswerError: the answer is incomplete or invalid. Samples yielded before are valid.
-        httpx.HTTPError: as in httpx; a silent server causes `httpx.ReadTimeout`.
+        httpx2.HTTPError: as in httpx2; a silent server causes `httpx2.ReadTimeout`.
     """
     reader = AnswerReader(requests, max_tokens=params.max_tokens)
-    timeout = httpx.Timeout(silence_seconds, connect=http.timeout.connect, pool=http.timeout.pool)
+    timeout = httpx2.Timeout(silence_seconds, connect=http.timeout.connect, pool=http.timeout.pool)
     options = {"heartbeat": min(HEARTBEAT_SECONDS, silence_seconds / 4), "urgent": num_urgent}
     has_images = any(placed_in(request.token_ids) for request in requests)  # encoding them takes a while
     body = (

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-import httpx
+import httpx2
 
 from gvm_host.concurrency import in_background
 from gvm_trainer.process.termination import ServerError as ServerError
@@ -35,9 +35,9 @@ class ServerGoneError(ServerError):
     """The server's address is no longer listed, so another server must answer the request."""
 
 
-def http_timeout(seconds: float) -> httpx.Timeout:
+def http_timeout(seconds: float) -> httpx2.Timeout:
     """The timeout for a call that may take `seconds` once it is connected."""
-    return httpx.Timeout(seconds, connect=min(seconds, CONNECT_SECONDS))
+    return httpx2.Timeout(seconds, connect=min(seconds, CONNECT_SECONDS))
 
 
 async def resolve_servers(urls: Sequence[str]) -> list[str]:
@@ -60,7 +60,7 @@ _NO_ADDRESS = (socket.EAI_NONAME, socket.EAI_NODATA)
 
 
 async def _resolve(url: str) -> list[str]:
-    parsed = httpx.URL(url.removeprefix(DNS_PREFIX))
+    parsed = httpx2.URL(url.removeprefix(DNS_PREFIX))
     if not parsed.host or parsed.port is None:
         raise ValueError(f"rollout server {url!r}: give it as dns+http://host:port")
     try:

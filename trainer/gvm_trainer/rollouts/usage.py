@@ -42,10 +42,11 @@ class Usage:
         self._loads: defaultdict[str, _Load] = defaultdict(_Load)
         self.cache_tokens: int | None = None
         """Size of a server's cache. None if it is unknown."""
-        self.restart()
+        self.restart(now=0.0)
 
-    def restart(self) -> None:
-        """Reset the counters."""
+    def restart(self, *, now: float) -> None:
+        """Reset the counters. Of samples that are being drawn, only the time from now on counts."""
+        self._begun = now
         self._busy_seconds = self._free_steps = 0.0
         self._seconds, self._steps = np.zeros(2), np.zeros(3)
         """Sums of time and of steps, weighted by the free share, times the powers 0, 1, … of the tokens held."""
@@ -66,8 +67,9 @@ class Usage:
         held = load.held_at_zero + load.num_samples * (load.step + steps / 2)
         free = max(0.0, 1 - max(load.num_samples / self.concurrency, held / (self.cache_tokens or np.inf)))
         weights = (free + _WEIGHT_IF_FULL) * np.array((1.0, held, held**2))
-        self._free_steps += free * steps
-        self._busy_seconds += now - load.time
+        counted = now - max(load.time, self._begun)
+        self._free_steps += free * steps * (counted / (now - load.time) if load.time < self._begun else 1)
+        self._busy_seconds += counted
         self._seconds += (now - load.time) * weights[:2]
         self._steps += steps * weights
         load.step += steps
@@ -81,7 +83,9 @@ class Usage:
 
     def unused_share(self, *, seconds: float, num_servers: int) -> float:
         """Share of the servers' time since `restart`, which was `seconds` ago, that full ones would not have needed."""
-        used = self._busy_seconds - self._free_steps * self._fixed_seconds()
+        needed = 1 - self._free_steps * self._fixed_seconds() / max(self._busy_seconds, 1e-9)
+        drawing = [load for load in self._loads.values() if load.num_samples]  # as well used as the rest, we assume
+        used = needed * (self._busy_seconds + sum(seconds - max(load.time - self._begun, 0) for load in drawing))
         return float(np.clip(1 - used / max(seconds * num_servers, 1e-9), 0, 1))
 
     def _fixed_seconds(self) -> float:

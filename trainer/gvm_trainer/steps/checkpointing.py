@@ -29,8 +29,7 @@ from gvm_runs.pins import RunPins
 from gvm_runs.rewind import Rewind, due_rewind
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
-from gvm_tasks.datatypes.samples import SampledBatch
-from gvm_tasks.prompts.lazy_prompts import prompts_at
+from gvm_tasks.prompts.lazy_prompts import prompts_with_ids
 from gvm_tasks.prompts.mixture import prompt_order
 from gvm_tasks.prompts.prompt_set import PromptSet, other_prompts
 from gvm_tasks.prompts.tokenizer import end_of_turn
@@ -43,7 +42,9 @@ from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.mirror.restoring import restore
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
+from gvm_trainer.checkpoints.saved_batch import SavedPlan
 from gvm_trainer.engine.collective import Collective
+from gvm_trainer.open_iterations import OpenIterations
 from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs, write_rows
@@ -194,7 +195,7 @@ class Checkpointer:
     async def remember(self, state: RunState, line: IterationRecord) -> None:
         """Copy what planning and sampling will change, so that `save_on_stop` can still save this iteration."""
         empty = Snapshot(allocation=self.spec.allocation, state={})
-        last = state.iteration + bool(state.ahead) + len(state.planned)  # a stop may have abandoned a later plan
+        last = state.iteration + len(state.open)  # a stop may have abandoned a later plan
         journal = tuple(entry for entry in self.allocator.journal if entry.iteration <= last)
         saved = self._loop_state(state, line, empty).model_copy(update={"allocator_journal": journal})
         self._unsaved = saved, await asyncio.to_thread(copy_parts, self.parts)
@@ -238,8 +239,8 @@ class Checkpointer:
             data_checksum=self.training.checksum,
             metrics_line=line,
             allocator=allocator,
-            ahead=state.ahead,
-            planned=tuple(state.planned),
+            sampled=tuple(state.open.sampled),
+            planned=tuple(map(SavedPlan.of, state.open.planned)),
         )
 
     async def _start_save(self, saved: LoopState, write_parts: Callable[[Path], None]) -> None:
@@ -303,15 +304,10 @@ class Checkpointer:
             # The user's code for rewards or the environment has changed. Mark earlier scores as those of the old code.
             self.records.name_code(saved_inputs.code_fingerprint)
         lines = RunModels(RunDirectory(self.run_dir), self.spec).saved_lines
-        if (ahead := saved.ahead) is not None:
-            ahead = replace(
-                ahead, groups=[replace(g, prompt=self.training.restore_images(g.prompt)) for g in ahead.groups]
-            )
         state = RunState(
             order=order,
             iteration=saved.iteration,
-            ahead=ahead,
-            planned=[await asyncio.to_thread(self._reopened, batch, saved.iteration) for batch in saved.planned],
+            open=await asyncio.to_thread(self._reopened, saved),
             samples_total=saved.samples_total,
             tokens_total=saved.tokens_total,
             evaluations=[line for line in lines if line.eval and line.iteration <= saved.iteration],
@@ -332,15 +328,19 @@ class Checkpointer:
         self._rewind_records(saved)
         return state
 
-    def _reopened(self, batch: SampledBatch, policy_version: int) -> SampledBatch:
-        """A saved plan for these weights to draw, with its prompts' rows, which only the data set keeps."""
-        ascending = sorted(batch.indices)
-        by_index = dict(zip(ascending, prompts_at(self.training.prompts, ascending), strict=True))
-        prompts = [by_index[index] for index in batch.indices]
-        if [prompt.id for prompt in prompts] != [group.prompt.id for group in batch.groups]:
-            raise InvalidInputError.wrapping(other_prompts(self.spec))
-        groups = [replace(group, prompt=prompt) for group, prompt in zip(batch.groups, prompts, strict=True)]
-        return replace(batch, groups=groups, policy_version=policy_version)
+    def _reopened(self, saved: LoopState) -> OpenIterations:
+        """The open iterations with their prompts' images and rows, which only the data set keeps."""
+        reopened, ids = OpenIterations(), {each for plan in saved.planned for each in plan.ids}
+        for batch in saved.sampled:
+            groups = [replace(group, prompt=self.training.restore_images(group.prompt)) for group in batch.groups]
+            reopened.sampled.append(replace(batch, groups=groups))
+        prompts = prompts_with_ids(self.training.prompts, ids) if ids else {}
+        if missing := ids - prompts.keys():
+            change = f"prompt {min(missing)!r} is gone, although the run has planned to sample it"
+            raise InvalidInputError.wrapping(other_prompts(self.spec, change))
+        for plan in saved.planned:
+            reopened.planned.append(plan.reopened([prompts[each] for each in plan.ids], saved.iteration))
+        return reopened
 
     def _keep_job(self, iteration: int) -> None:
         with as_invalid_input():

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 
 from gvm_api.load import one_line
@@ -108,7 +108,7 @@ async def _check_sft(sft: SftPhase) -> Check:
 
 async def _server_facts(url: str) -> machines.ServerFacts:
     async with open_http(timeout_seconds=120) as http:  # vLLM asks pip and nvidia-smi
-        answers: list[httpx.Response] = [await http.get(f"{url}/{route}") for route in ("server_info", "version")]
+        answers: list[httpx2.Response] = [await http.get(f"{url}/{route}") for route in ("server_info", "version")]
     info, version = (answer.raise_for_status().json() for answer in answers)
     return machines.ServerFacts.of(info["system_env"], vllm_version=version["version"])
 

@@ -8,10 +8,9 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.trial import as_line
 from gvm_runs.verdicts.judgement import findings
 from gvm_runs.verdicts.rejections import leading_cause
-from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SamplingPlan
 from gvm_tasks.prompts.mixture import largest_draw
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.method.schedules.base import SamplingPlan
 from gvm_trainer.records.iteration_metrics import sample_metrics
 from gvm_trainer.run_state import RunState
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-import httpx
+import httpx2
 
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts import samples_api
@@ -175,7 +175,7 @@ class Arrival:
         answers = samples_api.stream(self.client.http, url, [request], greedy, silence_seconds=self.timeout_seconds)
         try:
             (answer,) = [reply async for reply in answers]
-        except (httpx.HTTPError, UnusableAnswerError) as error:
+        except (httpx2.HTTPError, UnusableAnswerError) as error:
             raise UnreachableError(f"rollout server {url}: {error!r}") from error
         return answer.logprobs[1:].tolist() if isinstance(answer, Completion) else []
 

@@ -5,7 +5,7 @@ import ssl
 from functools import cache
 from typing import Any
 
-import httpx
+import httpx2
 from pydantic import TypeAdapter
 from tenacity import retry, retry_if_exception_type, stop_after_delay, wait_fixed
 
@@ -22,10 +22,10 @@ _HEALTH_SECONDS = 10.0
 _RESUME_SECONDS = 3.0
 
 
-def open_http(timeout_seconds: float) -> httpx.AsyncClient:
+def open_http(timeout_seconds: float) -> httpx2.AsyncClient:
     """A client for weight-update calls. It keeps no connections, because vLLM may close an idle one during a call."""
-    limits = httpx.Limits(max_keepalive_connections=0)
-    return httpx.AsyncClient(
+    limits = httpx2.Limits(max_keepalive_connections=0)
+    return httpx2.AsyncClient(
         headers=env.authorization(),
         timeout=http_timeout(timeout_seconds),
         limits=limits,
@@ -36,14 +36,14 @@ def open_http(timeout_seconds: float) -> httpx.AsyncClient:
 
 @cache
 def _tls() -> ssl.SSLContext:
-    """httpx's default. It would read all certificates again for each client, which blocks the event loop for 40 ms."""
-    return httpx.create_ssl_context(trust_env=False)
+    """httpx2's default. It would read all certificates again for each client, which blocks the event loop for 40 ms."""
+    return httpx2.create_ssl_context(trust_env=False)
 
 
 class ServerControl:
     """Weight-update calls of one server, each with a time limit. Errors name the server and the step."""
 
-    def __init__(self, http: httpx.AsyncClient, url: str, *, timeout_seconds: float) -> None:
+    def __init__(self, http: httpx2.AsyncClient, url: str, *, timeout_seconds: float) -> None:
         self._http = http
         self._timeout_seconds = timeout_seconds
         self.url = url
@@ -84,9 +84,9 @@ class ServerControl:
     async def prefetch(self, info: dict[str, Any]) -> str | None:
         """Let the server download a shard while it goes on sampling. Returns where it offers it to others, if so."""
         response = await self._call("gvm/v1/prefetch", json=info)
-        if info["relay_port"] is None or response.status_code != httpx.codes.OK:
+        if info["relay_port"] is None or response.status_code != httpx2.codes.OK:
             return None
-        return str(httpx.URL(self.url).copy_with(scheme="http", port=response.json()["port"], path="")).rstrip("/")
+        return str(httpx2.URL(self.url).copy_with(scheme="http", port=response.json()["port"], path="")).rstrip("/")
 
     async def init(self, info: dict[str, Any]) -> None:
         """Tell the server's weight-transfer engine how to reach the learner."""
@@ -116,7 +116,7 @@ class ServerControl:
     async def abandon(self) -> None:
         """Cancel an update that was not loaded, if there is one."""
         # If a step fails, vLLM closes the update itself, and then answers this request with 500.
-        await self._call("finish_weight_update", ok=(httpx.codes.INTERNAL_SERVER_ERROR,))
+        await self._call("finish_weight_update", ok=(httpx2.codes.INTERNAL_SERVER_ERROR,))
 
     async def set_version(self, version: str) -> None:
         """Set the version of the current weights."""
@@ -149,8 +149,8 @@ class ServerControl:
 
     async def can_check_weights(self) -> bool:
         """Whether the server has the route of the next two methods, which only takes POST."""
-        absent = httpx.codes.NOT_FOUND
-        response = await self._call("weight_checker", method="GET", ok=(absent, httpx.codes.METHOD_NOT_ALLOWED))
+        absent = httpx2.codes.NOT_FOUND
+        response = await self._call("weight_checker", method="GET", ok=(absent, httpx2.codes.METHOD_NOT_ALLOWED))
         return response.status_code != absent
 
     async def checksums(self) -> dict[str, str]:
@@ -169,7 +169,7 @@ class ServerControl:
         json: dict[str, Any] | None = None,
         params: dict[str, str] | None = None,
         ok: tuple[int, ...] = (),
-    ) -> httpx.Response:
+    ) -> httpx2.Response:
         try:
             async with asyncio.timeout(self._timeout_seconds):
                 response = await self._http.request(method, f"{self.url}/{step}", json=json, params=params)
@@ -177,9 +177,9 @@ class ServerControl:
             raise WeightSyncError(
                 f"rollout server {self.url}: {step} did not answer within {self._timeout_seconds:g} s"
             ) from error
-        except (httpx.NetworkError, httpx.ConnectTimeout, httpx.RemoteProtocolError) as error:
+        except (httpx2.NetworkError, httpx2.ConnectTimeout, httpx2.RemoteProtocolError) as error:
             raise UnreachableError(f"rollout server {self.url}: {step} failed: {error!r}") from error
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             raise WeightSyncError(f"rollout server {self.url}: {step} failed: {error!r}") from error
         if response.is_error and response.status_code not in ok:
             message = f"rollout server {self.url}: {step} failed (HTTP {response.status_code}): {response.text[:500]}"
@@ -192,6 +192,6 @@ class ServerControl:
         """Whether the engine process has died. vLLM's API answers for some seconds more."""
         try:
             response = await self._http.get(f"{self.url}/health", timeout=_HEALTH_SECONDS)
-        except httpx.HTTPError:
+        except httpx2.HTTPError:
             return True
-        return response.status_code == httpx.codes.SERVICE_UNAVAILABLE
+        return response.status_code == httpx2.codes.SERVICE_UNAVAILABLE

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from app_requests import request
 from fastapi import FastAPI
@@ -362,11 +362,11 @@ def test_a_directory_without_a_job_file_bears_its_job_s_name(run_dir: Path) -> N
 
 # The routes.
 
-Call = Callable[..., httpx.Response]
+Call = Callable[..., httpx2.Response]
 
 
 def caller(app: FastAPI) -> Call:
-    def call(path: str, method: str = "GET", token: str = "secret", **arguments: Any) -> httpx.Response:
+    def call(path: str, method: str = "GET", token: str = "secret", **arguments: Any) -> httpx2.Response:
         headers = {"Authorization": f"Bearer {token}", **arguments.pop("headers", {})}
         return request(app, method, path, headers=headers, **arguments)
 

@@ -1,6 +1,6 @@
 """The allocator over HTTP, with a real database: routes, refusals, idempotency, kills and snapshots.
 
-Each test builds its own application in a fresh folder and calls it through httpx's ASGI transport.
+Each test builds its own application in a fresh folder and calls it through httpx2's ASGI transport.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from app_requests import HEADERS, request
 from fastapi import FastAPI
@@ -32,7 +32,7 @@ from gvm_cli.run.ports import free_ports
 
 ALLOCATION = {"policy": "gvm_paper", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
 
-Call = Callable[..., httpx.Response]
+Call = Callable[..., httpx2.Response]
 
 
 def caller(app: FastAPI) -> Call:
@@ -127,7 +127,7 @@ def test_twenty_simultaneous_repeats_count_once(store: Store) -> None:
     caller(app)("PUT", "/v1/jobs/sums", json={"allocation": ALLOCATION})
 
     async def send_all() -> list[dict[str, Any]]:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://allocator") as client:
+        async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app), base_url="http://allocator") as client:
             requests = [
                 client.post("/v1/jobs/sums/observations", json=observation(), headers=HEADERS) for _ in range(20)
             ]
@@ -542,8 +542,8 @@ def test_an_allocator_that_works_on_a_large_request_is_ready(tmp_path: Path) -> 
 def wait_until_ready(url: str, process: subprocess.Popen[bytes]) -> None:
     for _ in range(300):
         assert process.poll() is None, "the allocator ended"
-        with contextlib.suppress(httpx.TransportError):
-            if httpx.get(f"{url}/readyz").status_code == 200:
+        with contextlib.suppress(httpx2.TransportError):
+            if httpx2.get(f"{url}/readyz").status_code == 200:
                 return
         time.sleep(0.1)
     raise AssertionError("the allocator is not ready after 30 s")
@@ -563,13 +563,13 @@ def test_acknowledged_writes_survive_sigkill_and_sigterm_exits_0(tmp_path: Path)
     process = subprocess.Popen(command, env=environment, cwd=tmp_path)
     try:
         wait_until_ready(url, process)
-        httpx.put(f"{url}/v1/jobs/sums", json={"allocation": ALLOCATION}, headers=HEADERS).raise_for_status()
-        httpx.post(f"{url}/v1/jobs/sums/observations", json=observation(), headers=HEADERS).raise_for_status()
+        httpx2.put(f"{url}/v1/jobs/sums", json={"allocation": ALLOCATION}, headers=HEADERS).raise_for_status()
+        httpx2.post(f"{url}/v1/jobs/sums/observations", json=observation(), headers=HEADERS).raise_for_status()
         process.kill()
         process.wait(10)
         process = subprocess.Popen(command, env=environment, cwd=tmp_path)
         wait_until_ready(url, process)
-        again = httpx.post(f"{url}/v1/jobs/sums/observations", json=observation(), headers=HEADERS)
+        again = httpx2.post(f"{url}/v1/jobs/sums/observations", json=observation(), headers=HEADERS)
         assert again.json() == {"isRepeat": True, "numSamples": 16}
         process.send_signal(signal.SIGTERM)
         assert process.wait(15) == 0

@@ -136,7 +136,7 @@ def test_the_checkpoint_of_every_release_loads(archive, tmp_path):
     assert (state.iteration, state.metrics_line.iteration) == (4, 4)
     if release_of(archive) == "0.2.0":
         drawn = [sample for group in json.loads(written)["ahead"]["groups"] for sample in group["samples"]]
-        rollouts = [rollout for group in state.ahead.groups for rollout in group.rollouts]
+        rollouts = [rollout for group in state.sampled[0].groups for rollout in group.rollouts]
         assert len(drawn) > 0
         assert [(r.token_ids.tolist(), r.logprobs.tolist(), r.reward) for r in rollouts] == [
             (sample["completion"]["tokenIds"], sample["completion"]["logprobs"], sample["reward"]) for sample in drawn

@@ -83,7 +83,7 @@ def test_samples_that_were_drawn_ahead_come_back_to_the_last_bit(tmp_path: Path)
         sampling_seconds=1.5,
     )
     store = checkpoints(tmp_path)
-    restored = store.load(store.save(loop_state(10).model_copy(update={"ahead": ahead}), write)).ahead
+    (restored,) = store.load(store.save(loop_state(10).model_copy(update={"sampled": (ahead,)}), write)).sampled
     assert plain(restored) == plain(ahead)
     assert repr(restored) == repr(ahead), "numbers of the same types"
 

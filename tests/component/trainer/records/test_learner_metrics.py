@@ -5,7 +5,7 @@ import re
 import time
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from cluster_in_memory import new_job
 from featured_records import featured
@@ -262,12 +262,12 @@ def test_repeated_retry_totals_are_not_double_counted() -> None:
 def test_metrics_are_served_until_the_server_is_stopped(free_port: int) -> None:
     stop = prometheus.serve(complete().registry, host="127.0.0.1", port=free_port)
     try:
-        response = httpx.get(f"http://127.0.0.1:{free_port}/metrics", timeout=5, trust_env=False)
+        response = httpx2.get(f"http://127.0.0.1:{free_port}/metrics", timeout=5, trust_env=False)
     finally:
         stop()
     assert 'gvm_accuracy{job="math",namespace="research",set="heldout"} 0.875' in response.text
-    with pytest.raises(httpx.ConnectError):
-        httpx.get(f"http://127.0.0.1:{free_port}/metrics", timeout=5, trust_env=False)
+    with pytest.raises(httpx2.ConnectError):
+        httpx2.get(f"http://127.0.0.1:{free_port}/metrics", timeout=5, trust_env=False)
 
 
 def test_a_registry_s_series_can_be_removed_and_removing_nothing_is_fine() -> None:

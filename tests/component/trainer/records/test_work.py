@@ -5,10 +5,11 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from drawn_samples import rollout_of
+from drawn_samples import completion_of, rollout_of
 
 from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
+from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.method.estimator.algorithms import ALGORITHMS
@@ -169,3 +170,10 @@ def test_a_reward_that_invents_names_does_not_fill_the_record():
     groups = [group(str(at), ("accepted", 1), reward_metrics={f"a{at}": 1.0, "usual": at}) for at in range(201)]
     metrics = sample_metrics(groups, 1.0).reward_metrics
     assert (len(metrics), metrics["usual"]) == (64, 100)
+
+
+def test_what_a_server_reads_again_after_a_sync_in_mid_response_is_prefilled():
+    drawn = completion_of(SampleRequest(token_ids=(1, 2, 3), seed=0), (7,) * 10)
+    assert (drawn.num_reread, replace(drawn, switches=((4, 1), (9, 2))).num_reread) == (0, (3 + 4) + (3 + 9))
+    before, after = (sampling_work([group("a", ("accepted", 10), num_reread=num)], None) for num in (0, 19))
+    assert (before.prefilled, after.prefilled) == (3, 22)

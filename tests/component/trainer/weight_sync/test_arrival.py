@@ -5,7 +5,7 @@ import base64
 import json
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 import torch
@@ -46,7 +46,7 @@ class Both:
         job = GVMTrainingJob.model_validate(manifest)
         monkeypatch.setattr(policy_sync, "LiveWeights", lambda *_: self.weights())
         self.engine, self.gang = self, SimpleNamespace(device=torch.device("cpu"))
-        client = open_client(httpx.MockTransport(self.answer), [A])
+        client = open_client(httpx2.MockTransport(self.answer), [A])
         parts = {"spec": job.spec, "client": client, "collective": self, "metrics": LearnerMetrics(job)}
         training = PromptSet(prompts=[Prompt(id="a", text="", token_ids=(1, 2), answer="")], num_dropped=0)
         self.sync = policy_sync.PolicySync(sync=self, parity=ParityCheck(training=training, **parts), **parts)
@@ -66,10 +66,10 @@ class Both:
         self.version, self.num_sent = str(version), self.num_sent + 1
         return SyncResult(seconds=0.1, num_bytes=24, num_servers=1)
 
-    def answer(self, request: httpx.Request) -> httpx.Response:
+    def answer(self, request: httpx2.Request) -> httpx2.Response:
         body = json.loads(request.content or "{}")
         if request.url.path == "/gvm/v1/fingerprints":
-            return httpx.Response(200, json=[[{"parameters": {}}]])  # as with quantised weights
+            return httpx2.Response(200, json=[[{"parameters": {}}]])  # as with quantised weights
         if request.url.path == "/gvm/v1/samples":
             logprobs = base64.b64encode(np.full(2, self.decode(), "<f4").tobytes()).decode()
             line = {
@@ -79,7 +79,7 @@ class Both:
                 "weight_versions": [self.version],
             }
             lines = [*({"row": row, **line} for row in range(len(body["rows"]))), {"end": len(body["rows"])}]
-            return httpx.Response(200, text="".join(f"{json.dumps(each)}\n" for each in lines))
+            return httpx2.Response(200, text="".join(f"{json.dumps(each)}\n" for each in lines))
         if body.get("action") == "reset":
             self.served = dict.fromkeys(NAMES, 0.0)
         self.version = body.get("new_version", self.version)
@@ -89,7 +89,7 @@ class Both:
                 f"tp0:{served_name}": str([self.served[n] for n in names]) for served_name, names in SOURCES.items()
             },
         }
-        return httpx.Response(200, json=answer)
+        return httpx2.Response(200, json=answer)
 
     def iterate(self, version: int, changed=NAMES, num_updates=1):
         self.num_updates += num_updates
@@ -103,7 +103,7 @@ class WithFingerprints(Both):
         if request.url.path != "/gvm/v1/fingerprints":
             return super().answer(request)
         held = {name: fingerprint(torch.tensor([value])) for name, value in self.served.items()}
-        return httpx.Response(200, json=[[{"parameters": held}]])
+        return httpx2.Response(200, json=[[{"parameters": held}]])
 
 
 def test_syncs_pass_whether_all_weights_some_or_none_have_changed(monkeypatch) -> None:
@@ -201,7 +201,7 @@ def test_probes_are_rare_unless_sampling_overlaps_training(monkeypatch, max_stal
 def test_a_server_whose_weights_cannot_be_checked_gets_a_warning(monkeypatch) -> None:
     class Newer(Both):
         def answer(self, request):
-            return httpx.Response(404) if request.url.path == "/weight_checker" else super().answer(request)
+            return httpx2.Response(404) if request.url.path == "/weight_checker" else super().answer(request)
 
     for both, says in (
         (Both(monkeypatch), "only checked in part, because the servers keep them in another format"),

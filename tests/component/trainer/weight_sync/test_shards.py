@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from unittest.mock import patch
 
-import httpx
+import httpx2
 import pytest
 import torch
 from blake3 import blake3
@@ -134,14 +134,14 @@ def test_file_server_requires_the_token_and_serves_only_its_folder(
     (tmp_path / "secret").write_text("secret")
     (shard,) = write(tmp_path / "served")
 
-    # A raw target, because httpx would tidy the dots away before they leave.
-    request = httpx.Request(
+    # A raw target, because httpx2 would tidy the dots away before they leave.
+    request = httpx2.Request(
         "GET",
         f"http://127.0.0.1:{file_server.port}/",
         headers={"Authorization": f"Bearer {token}"} if token else {},
         extensions={"target": path.encode()},
     )
-    with httpx.Client(trust_env=False) as http:
+    with httpx2.Client(trust_env=False) as http:
         response = http.send(request)
 
     assert response.status_code == status

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from app_requests import request
 from prometheus_client.parser import text_string_to_metric_families
@@ -22,7 +22,7 @@ from gvm_allocator.service.store import Store
 from gvm_metrics.allocator import ALLOCATOR
 
 ALLOCATION = {"policy": "gvm_paper", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
-Call = Callable[..., httpx.Response]
+Call = Callable[..., httpx2.Response]
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def call(tmp_path: Path) -> Iterator[Call]:
         yield call
 
 
-def observe(call: Call, **fields: Any) -> httpx.Response:
+def observe(call: Call, **fields: Any) -> httpx2.Response:
     outcomes = [
         {"id": "easy", "numSamples": 8, "numAccepted": 8, "numTokens": 80, "gradNorms": [1.0] * 8},
         {"id": "hard", "numSamples": 8, "numAccepted": 1, "numTokens": 160, "gradNorms": [3.0]},
@@ -42,7 +42,7 @@ def observe(call: Call, **fields: Any) -> httpx.Response:
     return call("POST", "/v1/jobs/sums/observations", json={**body, **fields})
 
 
-def plan(call: Call, **fields: Any) -> httpx.Response:
+def plan(call: Call, **fields: Any) -> httpx2.Response:
     body = {"iteration": 0, "key": "main", "policyVersion": 0, "budget": 16, "promptIds": ["hard", "easy"]}
     return call("POST", "/v1/jobs/sums/plans", json={**body, **fields})
 

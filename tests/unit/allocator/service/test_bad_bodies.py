@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 from bad_values import wrong_documents
 
 from gvm_allocator.app import create_app
@@ -98,10 +98,10 @@ async def refuse_all(folder: Path) -> int:
 
 
 @contextlib.asynccontextmanager
-async def allocator(folder: Path) -> AsyncIterator[httpx.AsyncClient]:
+async def allocator(folder: Path) -> AsyncIterator[httpx2.AsyncClient]:
     with contextlib.closing(Store(folder / "allocator.sqlite")) as store:
-        transport = httpx.ASGITransport(create_app(store, "secret"), raise_app_exceptions=False)
+        transport = httpx2.ASGITransport(create_app(store, "secret"), raise_app_exceptions=False)
         headers = {"Authorization": "Bearer secret"}
-        async with httpx.AsyncClient(transport=transport, base_url="http://allocator", headers=headers) as client:
+        async with httpx2.AsyncClient(transport=transport, base_url="http://allocator", headers=headers) as client:
             (await client.put("/v1/jobs/j", json={"allocation": ALLOCATION})).raise_for_status()
             yield client

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from drawn_samples import rollout_of
 from fastapi import FastAPI, Request, Response
@@ -59,17 +59,17 @@ class FlakyAllocator:
         if isinstance(failure, int):
             return Response(f"told to answer {failure}", status_code=failure)
         if failure == "silence":
-            raise httpx.ReadTimeout("")
+            raise httpx2.ReadTimeout("")
         if failure == "page":
             return Response("<html>please log in</html>", media_type="text/html")
         if failure == "refuse":
-            raise httpx.ConnectError("connection refused")
+            raise httpx2.ConnectError("connection refused")
         body = wire.ObserveRequest.model_validate_json(await request.body())
         identity = (body.iteration, body.block, body.key)
         is_repeat = identity in self.counted
         self.counted.add(identity)
         if failure == "cut":
-            raise httpx.ReadError("connection reset")
+            raise httpx2.ReadError("connection reset")
         content = wire.ObserveResponse(is_repeat=is_repeat, num_samples=4 * len(self.counted)).model_dump_json()
         return Response(content, media_type="application/json")
 
@@ -82,7 +82,7 @@ def with_client[T](app: FastAPI, use: Callable[[AllocatorClient], Awaitable[T]],
             token="secret",
             timeout_seconds=5.0,
             first_wait_seconds=0.001,
-            transport=httpx.ASGITransport(app),
+            transport=httpx2.ASGITransport(app),
             **settings,
         )
         async with client:
@@ -153,12 +153,12 @@ def test_an_allocator_that_starts_late_is_waited_for_and_named_if_it_never_does(
 def test_snapshot_requests_get_ten_times_the_timeout() -> None:
     limits = {}
 
-    def answer(request: httpx.Request) -> httpx.Response:
+    def answer(request: httpx2.Request) -> httpx2.Response:
         limits[request.method, request.url.path.rpartition("/")[2]] = request.extensions["timeout"]["read"]
-        return httpx.Response(200, json={"allocation": {}, "state": {}})
+        return httpx2.Response(200, json={"allocation": {}, "state": {}})
 
     async def run() -> None:
-        transport = httpx.MockTransport(answer)
+        transport = httpx2.MockTransport(answer)
         url, job = "http://allocator:8001", "job-1"
         async with AllocatorClient(url, job=job, token="t", timeout_seconds=5.0, transport=transport) as client:
             await client.restore(await client.snapshot())
@@ -184,7 +184,7 @@ def test_by_default_a_restart_of_some_minutes_is_waited_for(monkeypatch: pytest.
         waits.append(seconds)
 
     async def run() -> None:
-        down = httpx.MockTransport(lambda _: httpx.Response(503))
+        down = httpx2.MockTransport(lambda _: httpx2.Response(503))
         async with AllocatorClient("http://allocator", job="j", token="t", timeout_seconds=5, transport=down) as client:
             await observe(client)
 

@@ -4,7 +4,7 @@ import errno
 import socket
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from huggingface_hub.errors import OfflineModeIsEnabled
 
@@ -64,7 +64,7 @@ def caused_by(cause: Exception) -> ValueError:
         TimeoutError("no answer"),
         socket.gaierror(socket.EAI_AGAIN, "try again"),
         OSError(errno.ESTALE, "stale file handle"),
-        httpx.HTTPStatusError("down", request=httpx.Request("GET", "http://hub"), response=httpx.Response(503)),
+        httpx2.HTTPStatusError("down", request=httpx2.Request("GET", "http://hub"), response=httpx2.Response(503)),
     ],
     ids=lambda cause: type(cause).__name__,
 )
@@ -79,7 +79,7 @@ def test_unavailable_hub_or_volume_is_not_invalid_input(log: Path, cause: Except
     [
         OfflineModeIsEnabled("HF_HUB_OFFLINE is set"),
         FileNotFoundError(errno.ENOENT, "no such file"),
-        httpx.HTTPStatusError("none", request=httpx.Request("GET", "http://hub"), response=httpx.Response(404)),
+        httpx2.HTTPStatusError("none", request=httpx2.Request("GET", "http://hub"), response=httpx2.Response(404)),
     ],
     ids=lambda cause: type(cause).__name__,
 )

@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from name_service import NameService, run_with
 from rollout_servers import (
@@ -60,8 +60,8 @@ def test_a_name_without_a_port_is_refused() -> None:
 
 
 def test_waiting_ends_when_the_last_server_is_healthy() -> None:
-    async def up(body: dict[str, Any]) -> httpx.Response:
-        return httpx.Response(200)
+    async def up(body: dict[str, Any]) -> httpx2.Response:
+        return httpx2.Response(200)
 
     assert asyncio.run(ready(Servers(b=first(2, up, down)))) == [A, B]
 
@@ -170,7 +170,7 @@ def test_servers_that_appear_while_samples_are_drawn_get_the_weights_and_their_s
     servers = Servers(**{OLD: serving("7"), NEW: serving("default"), OTHER: serving("undefined")})
 
     async def restore(url: str) -> None:
-        host = httpx.URL(url).host
+        host = httpx2.URL(url).host
         assert host in appearing
         servers.handlers[host] = serving("7")
 
@@ -285,7 +285,7 @@ def test_the_parity_probe_moves_on_from_a_server_that_vanishes_to_those_that_are
     servers = Servers(**{OLD: hanging, NEW: serving("default"), OTHER: serving("3")})
 
     async def restore(url: str) -> None:
-        servers.handlers[httpx.URL(url).host] = serving("3")
+        servers.handlers[httpx2.URL(url).host] = serving("3")
 
     async def run() -> Any:
         async with follow(servers, names, on_stale=restore) as client:
@@ -297,7 +297,7 @@ def test_the_parity_probe_moves_on_from_a_server_that_vanishes_to_those_that_are
 
     result = run_with(names, run)
 
-    assert {httpx.URL(sample.server).host for sample in result} == {NEW, OTHER}
+    assert {httpx2.URL(sample.server).host for sample in result} == {NEW, OTHER}
     assert servers.bodies[NEW]
     assert servers.bodies[OTHER]
 

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from rollout_servers import (
     A,
@@ -105,7 +105,7 @@ def test_a_server_whose_engine_died_does_not_use_up_the_tries_while_another_draw
 
 @pytest.mark.parametrize("broken", [failing, breaking_after(1)])
 def test_a_broken_server_does_not_use_up_the_tries_while_another_is_busy(broken: Handler) -> None:
-    async def busy(body: dict[str, Any]) -> httpx.Response:
+    async def busy(body: dict[str, Any]) -> httpx2.Response:
         await until(lambda: len(servers.bodies["a"]) > 4)
         return await healthy(body)
 
@@ -116,7 +116,7 @@ def test_a_broken_server_does_not_use_up_the_tries_while_another_is_busy(broken:
 
 
 def test_a_sample_that_breaks_every_server_is_given_up() -> None:
-    async def breaking_at_seed_0(body: dict[str, Any]) -> httpx.Response:
+    async def breaking_at_seed_0(body: dict[str, Any]) -> httpx2.Response:
         return await (breaking_after(num_samples(body) - 1) if body["rows"][0][1] == 0 else healthy)(body)
 
     with pytest.raises(RolloutError, match="attempt 3, the last"):
@@ -140,12 +140,12 @@ def test_samples_that_were_cut_off_are_drawn_again() -> None:
     assert len(servers.bodies["a"]) == 2
 
 
-async def incomplete(body: dict[str, Any]) -> httpx.Response:
-    return httpx.Response(200, content=sample_lines(body)[-1])
+async def incomplete(body: dict[str, Any]) -> httpx2.Response:
+    return httpx2.Response(200, content=sample_lines(body)[-1])
 
 
-async def across_versions(body: dict[str, Any]) -> httpx.Response:
-    return httpx.Response(200, content=b"".join(sample_lines(body, "1", "undefined")))
+async def across_versions(body: dict[str, Any]) -> httpx2.Response:
+    return httpx2.Response(200, content=b"".join(sample_lines(body, "1", "undefined")))
 
 
 @pytest.mark.parametrize(
@@ -167,8 +167,8 @@ def test_a_request_that_keeps_failing_is_given_up_after_its_retries(handler: Han
 
 
 def test_a_request_that_a_server_refuses_is_not_sent_again() -> None:
-    async def refusing(body: dict[str, Any]) -> httpx.Response:
-        return httpx.Response(400, text="prompt is too long")
+    async def refusing(body: dict[str, Any]) -> httpx2.Response:
+        return httpx2.Response(400, text="prompt is too long")
 
     servers = Servers(a=refusing)
 
@@ -194,7 +194,7 @@ def test_a_hanging_server_does_not_hold_up_the_others() -> None:
 
 
 def test_unexpected_exception_propagates_instead_of_hanging() -> None:
-    async def broken(body: dict[str, Any]) -> httpx.Response:
+    async def broken(body: dict[str, Any]) -> httpx2.Response:
         raise KeyError("token 7")
 
     with pytest.raises(KeyError, match="token 7"):

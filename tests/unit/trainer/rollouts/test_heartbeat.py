@@ -2,7 +2,7 @@
 
 import asyncio
 
-import httpx
+import httpx2
 from rollout_servers import A, B
 
 from gvm_trainer.rollouts import heartbeat
@@ -19,16 +19,16 @@ def test_a_silent_server_is_named_after_two_misses_and_until_it_answers(monkeypa
     async def main() -> None:
         done = asyncio.Event()
 
-        def answer(request: httpx.Request) -> httpx.Response:
+        def answer(request: httpx2.Request) -> httpx2.Response:
             if request.url.host == "b":
                 named.append(watch.silent and watch.silent.target)
                 if len(named) <= 3:
-                    raise httpx.ReadTimeout("")
+                    raise httpx2.ReadTimeout("")
                 if len(named) == 5:
                     done.set()
-            return httpx.Response(200)
+            return httpx2.Response(200)
 
-        async with httpx.AsyncClient(transport=httpx.MockTransport(answer)) as http, asyncio.timeout(30):
+        async with httpx2.AsyncClient(transport=httpx2.MockTransport(answer)) as http, asyncio.timeout(30):
             watch = heartbeat.Heartbeat(http, lambda: [A, B])
             running = asyncio.create_task(watch.run())
             await done.wait()

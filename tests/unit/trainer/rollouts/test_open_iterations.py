@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from rollout_servers import A, Servers, collect, down, healthy, open_client, requests_for, sample_lines, serving, until
 
@@ -17,9 +17,9 @@ def across_syncs(*labels: str) -> Completion:
     async def run() -> Completion:
         ended = asyncio.Event()
 
-        async def slow(body: dict[str, Any]) -> httpx.Response:
+        async def slow(body: dict[str, Any]) -> httpx2.Response:
             await ended.wait()
-            return httpx.Response(200, content=b"".join(sample_lines(body, *labels)))
+            return httpx2.Response(200, content=b"".join(sample_lines(body, *labels)))
 
         async with asyncio.timeout(20), open_client(servers := Servers(a=slow), [A], retries=0) as client:
             client.expected_version = 5
@@ -70,7 +70,7 @@ def test_a_sync_waits_for_a_server_that_is_being_restored() -> None:
 def test_free_places_go_to_an_evaluation_and_then_to_the_oldest_iteration() -> None:
     opened = asyncio.Event()
 
-    async def held(body: dict[str, Any]) -> httpx.Response:
+    async def held(body: dict[str, Any]) -> httpx2.Response:
         await opened.wait()
         return await healthy(body)
 

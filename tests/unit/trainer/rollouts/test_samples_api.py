@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 from drawn_samples import plain
@@ -126,13 +126,13 @@ def test_a_long_response_may_be_silent_for_longer() -> None:
     assert silence_limit(32_768, floor_seconds=60) == pytest.approx(3276.8)
 
 
-async def collect(http: httpx.AsyncClient, url: str, *, silence_seconds: float = 5) -> list[Any]:
+async def collect(http: httpx2.AsyncClient, url: str, *, silence_seconds: float = 5) -> list[Any]:
     """The samples that came, and the error that ended the stream, if one did."""
     came: list[Any] = []
     try:
         async for answer in samples_api.stream(http, url, REQUESTS, PARAMS, silence_seconds=silence_seconds):
             came.append(answer.request.seed)  # noqa: PERF401  # what came before an error stays
-    except (httpx.HTTPError, UnusableAnswerError, RolloutError) as error:
+    except (httpx2.HTTPError, UnusableAnswerError, RolloutError) as error:
         came.append(error)
     return came
 
@@ -154,7 +154,7 @@ def exchange(behave: Behaviour, *, silence_seconds: float = 5) -> list[Any]:
     async def run() -> list[Any]:
         server = await asyncio.start_server(lambda r, w: served.append(asyncio.create_task(serve(r, w))), "127.0.0.1")
         port = server.sockets[0].getsockname()[1]
-        async with server, httpx.AsyncClient(trust_env=False) as http:
+        async with server, httpx2.AsyncClient(trust_env=False) as http:
             came = await collect(http, f"http://127.0.0.1:{port}", silence_seconds=silence_seconds)
         await asyncio.gather(*served)
         return came
@@ -174,7 +174,7 @@ def test_a_server_that_dies_in_mid_answer_leaves_the_samples_that_came() -> None
     third, error = exchange(die)
 
     assert third == 3
-    assert isinstance(error, httpx.RemoteProtocolError)
+    assert isinstance(error, httpx2.RemoteProtocolError)
 
 
 def test_an_answer_that_ends_early_by_the_rules_of_http_is_noticed_too() -> None:
@@ -197,7 +197,7 @@ def test_silent_stream_times_out_after_delivering_earlier_samples() -> None:
     third, error = exchange(stall, silence_seconds=0.05)
 
     assert third == 3
-    assert isinstance(error, httpx.ReadTimeout)
+    assert isinstance(error, httpx2.ReadTimeout)
 
 
 @pytest.mark.parametrize(
@@ -205,14 +205,14 @@ def test_silent_stream_times_out_after_delivering_earlier_samples() -> None:
     [
         (400, RolloutError, r"rollout server http://s rejected a request \(400\): rows\[1\] is bad"),
         (404, RolloutError, r"rejected a request \(404\)"),
-        (429, httpx.HTTPStatusError, "429"),
-        (503, httpx.HTTPStatusError, "503"),
+        (429, httpx2.HTTPStatusError, "429"),
+        (503, httpx2.HTTPStatusError, "503"),
     ],
 )
 def test_a_refusal_is_final_and_an_overload_is_not(status: int, expected: type[Exception], says: str) -> None:
     async def run() -> list[Any]:
-        transport = httpx.MockTransport(lambda _: httpx.Response(status, text="rows[1] is bad\n"))
-        async with httpx.AsyncClient(transport=transport) as http:
+        transport = httpx2.MockTransport(lambda _: httpx2.Response(status, text="rows[1] is bad\n"))
+        async with httpx2.AsyncClient(transport=transport) as http:
             return await collect(http, "http://s")
 
     (error,) = asyncio.run(run())

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 from rollout_servers import (
     A,
@@ -45,7 +45,7 @@ def test_a_restarted_server_gets_the_weights_back_before_its_samples_count(versi
 def test_the_other_samples_of_old_weights_are_not_waited_for() -> None:
     servers = Servers()
 
-    class FirstOnly(httpx.AsyncByteStream):
+    class FirstOnly(httpx2.AsyncByteStream):
         def __init__(self, line: bytes) -> None:
             self.line = line
 
@@ -53,8 +53,8 @@ def test_the_other_samples_of_old_weights_are_not_waited_for() -> None:
             yield self.line
             await asyncio.sleep(3600)
 
-    async def slow(body: dict[str, Any]) -> httpx.Response:
-        return httpx.Response(200, stream=FirstOnly(sample_lines(body, "6")[0]))
+    async def slow(body: dict[str, Any]) -> httpx2.Response:
+        return httpx2.Response(200, stream=FirstOnly(sample_lines(body, "6")[0]))
 
     async def restore(url: str) -> None:
         servers.handlers["a"] = serving("7")

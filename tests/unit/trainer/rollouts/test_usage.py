@@ -26,7 +26,7 @@ def test_unused_time_is_what_full_servers_would_save(lengths: list[int], cache_t
     seconds, needed = decode(usage, lengths, cache_tokens=cache_tokens, concurrency=64)
     assert usage.unused_share(seconds=seconds, num_servers=1) == pytest.approx(1 - needed / seconds, abs=0.04)
     assert usage.unused_share(seconds=seconds, num_servers=2) == pytest.approx(1 - needed / seconds / 2, abs=0.02)
-    usage.restart()
+    usage.restart(now=seconds)
     assert usage.unused_share(seconds=seconds, num_servers=1) == 1
 
 
@@ -35,3 +35,12 @@ def test_time_spent_on_a_lost_sample_is_unused() -> None:
     usage.record_loss(usage.record_call("a", [5], now=0), num_prompt=5, now=60)
     usage.record_sample(usage.record_call("a", [5], now=80), num_prompt=5, num_response=100, now=100)
     assert usage.unused_share(seconds=100, num_servers=1) == pytest.approx(0.8)
+
+
+def test_a_sample_that_spans_two_iterations_counts_in_each_for_its_time_there() -> None:
+    usage = Usage(concurrency=1)
+    sent = usage.record_call("a", [5], now=40)
+    assert usage.unused_share(seconds=100, num_servers=1) == pytest.approx(0.4)
+    usage.restart(now=100)
+    usage.record_sample(sent, num_prompt=5, num_response=100, now=110)
+    assert usage.unused_share(seconds=50, num_servers=1) == pytest.approx(0.8), "the server was idle for 40 s"

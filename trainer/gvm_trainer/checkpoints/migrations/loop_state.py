@@ -6,7 +6,7 @@ from dataclasses import fields
 from typing import Any
 
 import numpy as np
-from pydantic.alias_generators import to_snake
+from pydantic.alias_generators import to_camel, to_snake
 
 from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.migrations.retired import found_at
@@ -23,8 +23,9 @@ def upgraded_loop_state(state: Any) -> Any:
     """
     try:
         state = {key: value for key, value in state.items() if key not in _RETIRED}
-        if state.get("ahead"):
-            state["ahead"] = _batch(state["ahead"])
+        if ahead := state.pop("ahead", None):
+            state["sampled"] = [_batch(ahead)]
+        state["planned"] = [_plan(saved) for saved in state.get("planned", ())]
         journal, routes = state.get("allocatorJournal", ()), ["/gradients"]
         if found_at(state, "allocator.allocation.tokensPerPrompt"):  # their budgets would be taken for samples
             routes.append("/rules")
@@ -40,6 +41,19 @@ def _request(entry: dict[str, Any]) -> dict[str, Any]:
         return entry
     body = json.loads(entry["body"])
     return entry | {"body": json.dumps(body | {"allocation": upgraded_allocation(body["allocation"])})}
+
+
+def _plan(saved: dict[str, Any]) -> dict[str, Any]:
+    """Format 12 has an open plan as a batch without rollouts."""
+    if "choices" in saved:
+        return saved
+    estimates = ("accept_rate", "predicted_rate", "predicted_disagreement", "chance")
+    choices = [
+        {"id": group["prompt"]["id"], "size": group["planned_size"]}
+        | {to_camel(name): group.get(name) for name in estimates}
+        for group in saved["groups"]
+    ]
+    return {"iteration": saved["iteration"], "choices": choices, "figures": saved["plan"]}
 
 
 def _batch(saved: dict[str, Any]) -> dict[str, Any]:

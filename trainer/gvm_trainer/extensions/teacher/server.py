@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Self
 
-import httpx
+import httpx2
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
@@ -52,11 +52,11 @@ class TeacherServer:
             raise InvalidInputError(
                 "spec.learner.env", f"{TEACHER_API_KEY} is not one line of ASCII text", "correct it"
             )
-        self._http = httpx.AsyncClient(
+        self._http = httpx2.AsyncClient(
             base_url=teacher.url.rstrip("/").removesuffix("/v1"),
             headers={"Authorization": f"Bearer {key}"} if key else {},
             timeout=None,
-            limits=httpx.Limits(keepalive_expiry=2.0),  # vLLM closes an idle connection after 5 s
+            limits=httpx2.Limits(keepalive_expiry=2.0),  # vLLM closes an idle connection after 5 s
         )
         service = partial(services.server, "the teacher", "TeacherScoring") if services else Service
         self._service = service(concurrency=_CONCURRENCY)
@@ -199,7 +199,7 @@ class TeacherServer:
                 response = await self._http.request(method, route, json=payload)
         except TimeoutError:
             raise CallError(took_longer(seconds), is_timeout=True, transient=Transient()) from None
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             raise CallError(line(f"gave no reply ({type(error).__name__}: {error})"), transient=Transient()) from None
         if not response.is_success:
             message = f"replied to {route} with status {response.status_code}: {line(response.text)}"

@@ -9,11 +9,10 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import SampledBatch
+from gvm_tasks.datatypes.samples import SampledBatch, SamplingPlan
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.method.predictor.groups import Forecast, GroupPredictor, results_of
-from gvm_trainer.method.schedules.base import SamplingPlan
 from gvm_trainer.method.schedules.requests import SamplingSettings
 from gvm_trainer.method.tuning.reading import Reading
 from gvm_trainer.method.tuning.tuner import Tuner

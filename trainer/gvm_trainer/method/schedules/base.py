@@ -6,7 +6,7 @@ learner and the allocator, `sample` needs only servers and reward, and `finish` 
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,7 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
+from gvm_tasks.datatypes.samples import Group, Rollout, SampledBatch, SamplingPlan, Stage
 from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.client import AllocatorClient
@@ -27,20 +27,6 @@ from gvm_trainer.method.schedules.requests import Requests
 from gvm_trainer.method.schedules.sampling import sample_groups, sample_seed
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SamplingPlan:
-    """An iteration's prompts with their numbers of samples."""
-
-    iteration: int
-    policy_version: int
-    groups: list[Group]
-    sizes: Sequence[int]
-    """Number of rollouts to draw for each group."""
-    figures: PlanFigures
-    sampling_seconds: float = 0.0
-    """Time that was spent on sampling to make the plan."""
 
 
 @dataclass(kw_only=True)
@@ -55,21 +41,6 @@ class Schedule(ABC):
     reporter: Reporter
     known_rates: KnownRates | None = None
     _drawing: set[int] = field(default_factory=set, init=False)
-
-    async def run(
-        self,
-        prompts: Sequence[Prompt],
-        *,
-        iteration: int,
-        policy_version: int,
-        after_plan: Callable[[], None] = lambda: None,
-    ) -> SampledBatch:
-        """Plan, sample and finish, one after the other."""
-        plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version)
-        after_plan()
-        with self.reporter.timed("main"):
-            batch = await self.sample(plan)
-        return await self.finish(batch)
 
     def anticipated(self) -> list[Anticipated[Any]]:
         """The functions of a later plan's prompts that need no results, and so can be computed ahead."""

@@ -79,6 +79,7 @@ class _Turns:
     server: str = ""
     first_version: int | None = None
     later_versions: int = 0
+    num_reread: int = 0
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
         request = SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, server=self.server)
@@ -86,6 +87,7 @@ class _Turns:
         self.server, version = completion.server, completion.policy_version
         self.first_version = version if self.first_version is None else self.first_version
         self.later_versions += completion.later_versions + (version - self.first_version) * len(completion.token_ids)
+        self.num_reread += completion.num_reread
         return completion
 
     def noted_in(self, rollout: Rollout, stage: Stage, index: int) -> Rollout:
@@ -98,6 +100,7 @@ class _Turns:
             server=self.server,
             policy_version=version,
             later_versions=self.later_versions,
+            num_reread=self.num_reread,
         )
 
 

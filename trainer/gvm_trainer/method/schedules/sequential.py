@@ -8,10 +8,10 @@ from typing import Any
 
 from gvm_api import wire
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SamplingPlan
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.method.predictor.prediction import BudgetedPrediction
-from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.method.schedules.requests import Requests, SamplingSettings, chooses_by_spread
 from gvm_trainer.method.selection.focus import Focus
 from gvm_trainer.method.selection.reward_spread import JudgedGroup, RewardSpread

@@ -155,7 +155,13 @@ def run(allocation: dict[str, Any] = TWO_STAGES, **algorithm: Any) -> tuple[Samp
 
 
 def iterate(schedule: Schedule, iteration: int) -> SampledBatch:
-    return asyncio.run(schedule.run(PROMPTS, iteration=iteration, policy_version=iteration - 1))
+    async def steps() -> SampledBatch:
+        plan = await schedule.plan(PROMPTS, iteration=iteration, policy_version=iteration - 1)
+        with schedule.reporter.timed("main"):
+            batch = await schedule.sample(plan)
+        return await schedule.finish(batch)
+
+    return asyncio.run(steps())
 
 
 def schedule_of(allocation: dict[str, Any], **algorithm: Any) -> tuple[Schedule, Allocator, Engine, Listener]:

@@ -8,10 +8,10 @@ import numpy as np
 
 from gvm_api import wire
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SamplingPlan
 from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.method.estimator.weighting import Strata
-from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.method.schedules.budgets import pilot_sizes
 from gvm_trainer.method.schedules.requests import Requests
 from gvm_trainer.method.schedules.two_stage.meter import predicted_variances, realised_variances, variance_coefficients
