@@ -322,9 +322,9 @@ spec:
                   message: systemPrompt contains the control character of an escape; use single quotes for text with \
                 - rule: '!(has(self.promptTemplate)&&self.promptTemplate.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                   message: promptTemplate contains the control character of an escape; use single quotes for text with \
-                - rule: '!(!(has(self.path)&&size(self.path) > 0)&&!(has(self.sources)&&size(self.sources) > 0))'
+                - rule: '!(!(has(self.path)&&size(self.path)!=0)&&!(has(self.sources)&&size(self.sources)!=0))'
                   message: path is missing; add it, or sources
-                - rule: '!(has(self.path)&&size(self.path) > 0&&has(self.sources)&&size(self.sources) > 0)'
+                - rule: '!(has(self.path)&&size(self.path)!=0&&has(self.sources)&&size(self.sources)!=0)'
                   message: path is not used next to sources; remove it, or make it one of them
                 - rule: '!(has(self.sources)&&!self.sources.all(a,self.sources.exists_one(b,a.name==b.name)))'
                   message: sources name is used twice; give each source a different name
@@ -529,7 +529,7 @@ spec:
                         message: scope group only works with type python; move it next to a `function`, or remove it
                       - rule: '!(has(self.scope)&&self.scope==''group''&&has(self.signature)&&self.signature in [''plain'',''verl''])'
                         message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
-                      - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type==''http''))'
+                      - rule: '!((has(self.url)||has(self.headers)&&size(self.headers)!=0)&&!(has(self.type)&&self.type==''http''))'
                         message: 'url and headers are only used by type http; remove them, or set type: http'
                       - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                         message: url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers
@@ -599,7 +599,7 @@ spec:
                   message: scope group only works with type python; move it next to a `function`, or remove it
                 - rule: '!(has(self.scope)&&self.scope==''group''&&has(self.signature)&&self.signature in [''plain'',''verl''])'
                   message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
-                - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type==''http''))'
+                - rule: '!((has(self.url)||has(self.headers)&&size(self.headers)!=0)&&!(has(self.type)&&self.type==''http''))'
                   message: 'url and headers are only used by type http; remove them, or set type: http'
                 - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                   message: url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers
@@ -607,15 +607,15 @@ spec:
                   message: 'headers need a variable in each value, because a job is no place for keys; write Authorization: ''Bearer ${JUDGE_KEY}'', and set JUDGE_KEY in learner.env'
                 - rule: '!(has(self.pattern)&&self.pattern.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                   message: pattern contains the control character of an escape; use single quotes for text with \
-                - rule: '!(has(self.parts)&&size(self.parts) > 0&&(!((!has(self.type)||self.type==''math''))||has(self.pattern)))'
+                - rule: '!(has(self.parts)&&size(self.parts)!=0&&(!((!has(self.type)||self.type==''math''))||has(self.pattern)))'
                   message: parts replace type and its settings; move them into a part
                 - rule: '!(has(self.parts)&&!self.parts.all(a,self.parts.exists_one(b,a.name==b.name)))'
                   message: parts name is used twice; give each part a different name
                 - rule: '!(has(self.parts)&&size(self.parts) > 1&&!(has(self.acceptBy)))'
                   message: 'parts need acceptBy, the part that says if an answer is correct; add acceptBy: NAME'
-                - rule: '!(has(self.acceptBy)&&!(has(self.parts)&&size(self.parts) > 0))'
+                - rule: '!(has(self.acceptBy)&&!(has(self.parts)&&size(self.parts)!=0))'
                   message: acceptBy is not the name of a part; remove it
-                - rule: '!(has(self.acceptBy)&&has(self.parts)&&size(self.parts) > 0&&!(self.parts.exists(part,part.name==self.acceptBy)))'
+                - rule: '!(has(self.acceptBy)&&has(self.parts)&&size(self.parts)!=0&&!(self.parts.exists(part,part.name==self.acceptBy)))'
                   message: acceptBy is not the name of a part; write one of their names
               code:
                 type: object
@@ -641,7 +641,7 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: '!(has(self.configMap)&&has(self.volume)&&size(self.volume) > 0)'
+                - rule: '!(has(self.configMap)&&has(self.volume)&&size(self.volume)!=0)'
                   message: configMap cannot be combined with volume; remove one of them
               environment:
                 type: object
@@ -691,9 +691,9 @@ spec:
                     description: Memory of one episode's process (GiB). One that takes more is killed, and the outcome is `error`.
                     minimum: 0.25
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.agent))&&!((has(self.class)||has(self.tools)&&size(self.tools) > 0)))'
+                - rule: '!(!(has(self.agent))&&!((has(self.class)||has(self.tools)&&size(self.tools)!=0)))'
                   message: 'environment needs `tools`, `class` or `agent`; add tools: [package.module:function]'
-                - rule: '!(has(self.agent)&&(has(self.class)||has(self.tools)&&size(self.tools) > 0))'
+                - rule: '!(has(self.agent)&&(has(self.class)||has(self.tools)&&size(self.tools)!=0))'
                   message: agent calls its own tools; remove `tools` and `class`, or `agent`
               sft:
                 type: object
@@ -1290,7 +1290,7 @@ spec:
                         default: []
                         items:
                           type: object
-                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes.
+                          description: One of podTemplate.spec.resourceClaims.
                           properties:
                             name:
                               type: string
@@ -1606,7 +1606,7 @@ spec:
                         default: []
                         items:
                           type: object
-                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes.
+                          description: One of podTemplate.spec.resourceClaims.
                           properties:
                             name:
                               type: string
@@ -1972,7 +1972,7 @@ spec:
                         default: []
                         items:
                           type: object
-                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes.
+                          description: One of podTemplate.spec.resourceClaims.
                           properties:
                             name:
                               type: string
@@ -2324,7 +2324,7 @@ spec:
                     - rule: '!(!(((has(self.atAccuracy)||has(self.atReward))||has(self.patience))))'
                       message: stop needs atAccuracy, atReward or patience; add one of them
                 x-kubernetes-validations:
-                - rule: '!(has(self.stop)&&has(self.datasets)&&!(has(self.datasets)&&size(self.datasets) > 0))'
+                - rule: '!(has(self.stop)&&has(self.datasets)&&!(has(self.datasets)&&size(self.datasets)!=0))'
                   message: stop needs a score; add a set to datasets
                 - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric==''reward''&&has(self.stop.atAccuracy)||(has(self.metric)&&self.metric==''accuracy''||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
                   message: 'stop has a target for another metric; use atAccuracy with metric: accuracy, and atReward with metric: reward'
@@ -2410,7 +2410,7 @@ spec:
                     required:
                     - url
                 x-kubernetes-validations:
-                - rule: '!(has(self.existingClaim)&&has(self.volume)&&size(self.volume) > 0)'
+                - rule: '!(has(self.existingClaim)&&has(self.volume)&&size(self.volume)!=0)'
                   message: existingClaim cannot be combined with volume; remove one of them
                 - rule: '!(self.volume.exists(k,k in [''emptyDir'',''ephemeral'']))'
                   message: volume belongs to a single pod and ends with it, but the job's pods share the run directory; use a claim, nfs or hostPath
@@ -2500,20 +2500,17 @@ spec:
               message: evaluation.datasets.source is not one of dataset.sources; write names from there
             - rule: '!(has(self.evaluation.stop)&&!((has(self.storage.keepBest)?self.storage.keepBest:true)))'
               message: 'evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true'
-            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
-                > 0))'
+            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)!=0))'
               message: environment does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
-                > 0))'
+            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)!=0))'
               message: sft does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.sft.dataset.imageField)&&size(self.sft.dataset.imageField) > 0)'
+            - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.sft.dataset.imageField)&&size(self.sft.dataset.imageField)!=0)'
               message: sft does not work with images; remove imageField
             - rule: '!(has(self.sft)&&has(self.environment))'
               message: sft learns single responses, so it does not work with environment; remove one of them
             - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.systemPrompt)||has(s.promptTemplate)||has(s.rewards)&&size(s.rewards) > 0))'
               message: sft.dataset does not work with dataset.sources that have their own templates or rewards; remove it, and give the sources a column of responses
-            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
-                > 0))'
+            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)!=0))'
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!((!has(self.rollout.temperature)||self.rollout.temperature==1.0)))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path

@@ -86,7 +86,7 @@ def stated(path: str) -> Expression:
 
 def filled(path: str) -> Expression:
     """Whether a text, a list or a map is not empty."""
-    return has(path) & Expression(value(path).evaluate, f"size(self.{path}) > 0")
+    return has(path) & Expression(value(path).evaluate, f"size(self.{path}) != 0")
 
 
 def equals(path: str, *choices: str | float) -> Expression:

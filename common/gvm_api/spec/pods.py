@@ -39,7 +39,7 @@ Quantities = Annotated[dict[str, Annotated[str, _AMOUNT] | _Whole], Field(max_le
 
 
 class ResourceClaimSpec(SpecPart):
-    """A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes."""
+    """One of podTemplate.spec.resourceClaims."""
 
     name: Name
     """Name of the claim in the pod."""
