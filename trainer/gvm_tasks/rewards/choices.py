@@ -1,4 +1,4 @@
-"""Reads the choices that a question offers. It does not know how a reward compares two values."""
+"""Reads the choices that a question offers, and accepts the right one. Each reward brings its comparison of values."""
 
 import re
 import string
@@ -17,14 +17,48 @@ _LABEL = re.compile(
 _SPACE = r"\s|\\q?quad|\\[\\ ,;:]|[$~]"
 _MARGINS = re.compile(rf"^(?:{_SPACE})+|(?:{_SPACE}|[.,;，；。]|(?<= )(?:or|and))++$")
 _NEXT_SENTENCE = re.compile(r"(?<!\b[A-Z])(?<!\b[A-Z][a-z])[.?] +(?=[A-Z][a-z]+ )")
+LABELLED = re.compile(r"(?:\\text\{)?\(?(?:\\text\{)?([A-J])\}?[).:]\s*\}?\s*(?!.*\b[A-J]\b)([^\s}].*)")
+"""A letter with its value, as in "(B) 12"."""
+_LETTER = re.compile(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*")
+
+type Comparison = Callable[[str, str], bool]
 
 
 class RightChoice(NamedTuple):
     """The choice that a row's answer names. `others` are the values of the wrong ones by their letters."""
 
+    answer: str
     letter: str
     value: str
     others: Mapping[str, str]
+
+    def is_chosen(
+        self, readings: Sequence[str], gives: Callable[[str], bool], is_spelt: Comparison, is_equal: Comparison
+    ) -> bool:
+        """Whether a response `gives` its value or its letter, and none of the response's readings names another."""
+        letters = {self.letter, self.letter.upper()}
+        is_named = any(map(gives, {self.answer, self.value, *letters, f"{self.letter}. {self.value}"})) or any(
+            letter in letters and any(is_equal(each, value) for each in (letter, self.value, self.answer))
+            for letter, value in map(letter_and_value, readings)
+        )
+        return is_named and not any(self._names_other(reading, is_spelt, is_equal) for reading in readings)
+
+    def _names_other(self, reading: str, is_spelt: Comparison, is_equal: Comparison) -> bool:
+        """If two choices have one value, as 2/4 and 1/2 do, their spelling decides."""
+        letter, value = letter_and_value(reading)
+        if letter.isupper() and letter in map(str.upper, self.others):
+            return True
+        return not is_spelt(self.value, value) and any(
+            is_spelt(other, value) or (is_equal(other, value) and not is_equal(self.value, value))
+            for other in self.others.values()
+        )
+
+
+def letter_and_value(answer: str) -> tuple[str, str]:
+    r"""("B", "12") for "(B) 12", ("B", "B") for \text{B}, and ("", "12") for 12."""
+    if labelled := LABELLED.fullmatch(answer):
+        return labelled[1], trimmed(labelled[2])
+    return (alone[1], alone[1]) if (alone := _LETTER.fullmatch(answer)) else ("", trimmed(answer))
 
 
 def offered_choices(text: str) -> dict[str, str]:
@@ -43,23 +77,21 @@ def offered_choices(text: str) -> dict[str, str]:
     return dict(zip(map(_letter, labels), values, strict=True)) if all(values) else {}
 
 
-def right_choice(
-    texts: Sequence[str], letter: str, value: str, comparisons: Sequence[Callable[[str, str], bool]]
-) -> RightChoice | None:
-    """The choice with an answer's `letter`, or else the only one with its `value`, in the first text that offers it.
+def right_choice(texts: Sequence[str], answer: str, comparisons: Sequence[Comparison]) -> RightChoice | None:
+    """The choice with an answer's letter, or else the only one with its value, in the first text that offers it.
 
     The `comparisons` go from strict to lenient. None if the answer is no choice, or could be several.
     """
+    letter, value = letter_and_value(answer)
     for choices in filter(None, map(offered_choices, texts)):
+        if value in choices and value in (each.strip("() ") for each in choices.values()):
+            return None  # with "A. B  B. C", the answer B has two readings
         # With the choices "A. e" to "E. 5", the answer e is a value.
         is_value = letter not in choices and value in choices.values()
         by_letter = [each for each in choices if each.upper() == letter.upper() and not is_value]
         by_value = ([each for each in choices if is_same(value, choices[each])] for is_same in comparisons)
-        found = by_letter or next(filter(None, by_value), [])
-        if len(found) == 1:
-            right = choices.pop(found[0])
-            has_letters = any(each.strip("() ") in {*choices, *found} for each in (right, *choices.values()))
-            return None if has_letters else RightChoice(found[0], right, choices)  # "A. B  B. C" has two readings
+        if len(found := by_letter or next(filter(None, by_value), [])) == 1:
+            return RightChoice(answer, found[0], choices.pop(found[0]), choices)
     return None
 
 

@@ -4,12 +4,14 @@ import re
 import unicodedata
 from collections.abc import Collection
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from gvm_api.spec.reward import Difference
 from gvm_tasks.rewards.built_in import BuiltInReward, as_one_list
-from gvm_tasks.rewards.choices import offered_choices, right_choice, trimmed
-from gvm_tasks.rewards.math.answers import after_hashes, inside_tags, single_letter
+from gvm_tasks.rewards.choices import right_choice
+from gvm_tasks.rewards.math import MathReward
+from gvm_tasks.rewards.math.answers import after_hashes, inside_tags
 from gvm_tasks.rewards.pattern import AnswerPattern
 
 
@@ -35,12 +37,15 @@ class ExactReward(BuiltInReward):
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
         extracted = text if self.pattern is None else self.pattern.find(text)
-        expected = expected_texts(reference)
-        for each in list(expected) if any(map(offered_choices, self.offers)) else ():
-            if choice := right_choice(self.offers, single_letter(each), trimmed(each), [str.__eq__, self._is_same]):
-                is_unique = not any(self._is_same(choice.value, other) for other in choice.others.values())
-                expected |= {choice.letter, choice.value} if is_unique else {choice.letter}
-        return extracted is not None and any(self._is_same(extracted, each) for each in expected)
+        if extracted is None:
+            return False
+        gives = partial(self._is_same, extracted)
+        return any(
+            choice.is_chosen([as_text(extracted)], gives, str.__eq__, self._is_same)
+            if (choice := right_choice(self.offers, expected, [str.__eq__, self._is_same, _is_same_value]))
+            else gives(expected)
+            for expected in expected_texts(reference)
+        )
 
     def _is_same(self, first: str, second: str) -> bool:
         return self._items(as_text(first)) == self._items(as_text(second))
@@ -51,6 +56,11 @@ class ExactReward(BuiltInReward):
         parts = re.split(r"[,;\n]+", comparable(text, self.ignore).strip("[]\n"))
         items = [comparable(part.strip(" \"'"), self.ignore) for part in parts]
         return sorted(items) if "order" in self.ignore else items
+
+
+def _is_same_value(answer: str, choice: str) -> bool:
+    """A data set may spell a number differently in its answer and in its choices."""
+    return any(map(str.isdigit, answer)) and MathReward.load()(answer, choice)
 
 
 def comparable(text: str, ignore: Collection[Difference]) -> str:

@@ -74,6 +74,26 @@ def test_only_what_the_question_settles_is_accepted(question, answer, accepted, 
     assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted
 
 
+@pytest.mark.parametrize(
+    ("question", "answers", "accepted", "rejected"),
+    [
+        (
+            "3 + 4?\nA. 6\nB. 7\nC. 8",
+            ["B", "7", "(B)", "B. 7"],
+            ["B", "7", "(B)", "B. 7", "(B) 7"],
+            ["A", "8", "B. 8", "C. 7", "A or B", "A, B", "7 or 8"],
+        ),
+        ("Half?\nA. $\\frac12$\nB. 2", ["A", "0.5"], ["A", r"\frac12", r"A. $\frac12$"], ["B", "2", "A. 2"]),
+        ("Blood?\nA. B\nB. A\nC. AB\nD. O", ["C", "AB"], ["C", "AB", "C. AB"], ["A", "B", "O", "A or B", "C. O"]),
+        ("Which?\nA. O\nB. A", ["B"], ["B"], ["A", "O"]),
+    ],
+)
+def test_both_rewards_follow_one_rule(question, answers, accepted, rejected):
+    for answer in answers:
+        assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted, answer
+        assert [each for each in (*accepted, *rejected) if ExactReward(offers=[question])(each, answer)] == accepted
+
+
 def test_a_label_inside_a_choice_begins_no_list():
     assert list(offered_choices("Which?\nA. Iron\nB. Vitamin A.\nC. Vitamin B.").values()) == [
         "Iron",

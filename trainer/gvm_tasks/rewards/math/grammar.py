@@ -11,6 +11,7 @@ from contextlib import suppress
 from itertools import accumulate
 from typing import NamedTuple
 
+from gvm_tasks.rewards.choices import LABELLED
 from gvm_tasks.rewards.math import tex
 from gvm_tasks.rewards.math.formulas import Formula, parse_formula
 from gvm_tasks.rewards.math.units import split_unit
@@ -25,7 +26,6 @@ _VARIABLES = re.compile(r"[a-d]{2}|[x-z]{2}|[kmn]{2}|[p-r]{2}|[uv]{2}|\w(?:-\w)*
 _MATRIX = re.compile(
     r"(?:[(\[] ?\\begin\{(?:array\}\{\w+|matrix)\}|([^&]*?)\\begin\{[pb]matrix\})(.*)\\end\{\w+\} ?[)\]]?"
 )
-_CHOICE = re.compile(r"(?:\\text\{)?\(?(?:\\text\{)?([A-J])\}?[).:]\s*\}?\s*(?!.*\b[A-J]\b)([^\s}].*)")
 _NAME = re.compile(
     r"(?!.*\\(?:sqrt|frac|pi|infty|mathbb)(?![a-zA-Z]))(?:(?:[^\W\d_]|[\\|\s'+:]|\{[^{}\d]*\}|_\{\w+\})+"
     r"(?:\([^()]*\))?\|?|\([a-z](?:, ?(?:[a-z]|\\[a-z]+))+\))"
@@ -63,7 +63,7 @@ class Node(NamedTuple):
 
 def split_choice(answer: str) -> tuple[str, str]:
     """The letter ("" without one) and the normalised value of an answer such as "(B) 12"."""
-    choice = _CHOICE.fullmatch(text := tex.normalise(answer))
+    choice = LABELLED.fullmatch(text := tex.normalise(answer))
     return (choice[1], choice[2]) if choice else ("", text)
 
 

@@ -1,6 +1,5 @@
 """The `math` reward: the final answer equals the expected one mathematically."""
 
-import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -9,13 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.built_in import BuiltInReward, as_one_list, references
-from gvm_tasks.rewards.choices import RightChoice, offered_choices, right_choice
+from gvm_tasks.rewards.choices import right_choice
 from gvm_tasks.rewards.math import markdown, statements, tex
 from gvm_tasks.rewards.math.answers import expected_answer, readings, single_letter
 from gvm_tasks.rewards.math.calculus import closed_form
 from gvm_tasks.rewards.math.counted_nouns import Question, without_counted_noun
 from gvm_tasks.rewards.math.digits import ascii_digits
-from gvm_tasks.rewards.math.grammar import split_choice
 from gvm_tasks.rewards.math.references import is_written_list
 
 if TYPE_CHECKING:
@@ -58,30 +56,13 @@ class MathReward(BuiltInReward):
         """Whether the text gives this answer."""
         expected = markdown.plain(expected_answer(ascii_digits(reference)))
         with suppress(RecursionError):
-            if choice := self._right_choice(expected):
-                has_case = self.ignores_case or choice.letter.islower()
-                letters = {choice.letter.upper(), *choice.letter.lower() * has_case}
-                is_given = any(self._gives(text, each) for each in {expected, choice.value, *letters})
-                return is_given and not any(self._is_wrong(each, choice) for each in self._readings(text))
+            if choice := right_choice(self.offers, tex.normalise(expected), [_is_same_text, self.load()]):
+                short = [markdown.plain(each) for each in self._readings(text) if len(each) <= _LONGEST_ANSWER]
+                gives, matches = partial(self._gives, text), partial(self.load(), require_order=self.require_order)
+                return choice._replace(answer=expected).is_chosen(
+                    list(map(tex.normalise, short)), gives, _is_same_text, matches
+                )
         return self._gives(text, expected)
-
-    def _right_choice(self, expected: str) -> RightChoice | None:
-        if not any(map(offered_choices, self.offers)):
-            return None
-        letter, value = _letter_and_value(expected)
-        return right_choice(self.offers, letter, value, [_is_same_text, self.load()])
-
-    def _is_wrong(self, reading: str, choice: RightChoice) -> bool:
-        """Whether it names another choice. If two have one value, as 2/4 and 1/2 do, their spelling decides."""
-        if len(reading) > _LONGEST_ANSWER:
-            return False
-        (letter, value), is_equal = _letter_and_value(markdown.plain(reading)), self.load()
-        if letter.isupper() and letter in map(str.upper, choice.others):
-            return True
-        return not _is_same_text(choice.value, value) and any(
-            _is_same_text(other, value) or (is_equal(other, value) and not is_equal(choice.value, value))
-            for other in choice.others.values()
-        )
 
     def _gives(self, text: str, expected: str) -> bool:
         is_equal = self.load()
@@ -105,13 +86,6 @@ class MathReward(BuiltInReward):
             return readings(ascii_digits(thinking.without_tool_calls(text)))
         captured = markdown.plain(ascii_digits(self.pattern.find(text) or "")).strip()
         return [captured, *statements.without_remark(captured.removesuffix("."))] if captured else []
-
-
-def _letter_and_value(answer: str) -> tuple[str, str]:
-    r"""("B", "12") for "(B) 12", ("B", "B") for \text{B}, and ("", "12") for 12."""
-    letter, value = split_choice(answer)
-    alone = re.fullmatch(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*", value)
-    return letter or (alone[1] if alone else ""), value
 
 
 def _is_same_text(first: str, second: str) -> bool:
