@@ -12,12 +12,19 @@ _NEVER_OFFERED = re.compile(
     r"""yes|no|true|false|ja|nein|oui|non|s[ií]|sim|não|да|нет|是|否|对|错|(?:mon|tues|wednes|thurs|fri|satur|sun)day
     |january|february|march|april|may|june|july|august|september|october|november|december
     |zero|one|two|three|four|five|six|seven|eight|nine|ten|pi|inf|infinity|infinite|infinitely\ many
-    |no\ (?:real\ )?(?:solution|root)s?|all\ real\ numbers|does\ not\ exist|dne""",
+    |no\ (?:real\ )?(?:solution|root)s?|all\ real\ numbers|does\ not\ exist|dne|undefined|indeterminate|empty\ set
+    |even|odd|prime|composite|positive|negative|(?:ir)?rational|real|imaginary|complex|integer|(?:un)?equal|neither|both
+    |(?:in|de)creas\w+|(?:con|di)verg\w+|m(?:ax|in)imum|constant|linear|quadratic|cubic|exponential|(?:in)?dependent
+    |parallel|perpendicular|tangent|skew|similar|congruent|acute|obtuse|right|left|isosceles|scalene|convex|concave
+    |(?:[\w-]+\ ){0,2}(?:\w*angle|\w+gon|\w+hedron|\w+lateral|(?:para|hyper)bola|ellipse|circle|square|rhombus|quadrant
+        |parallelogram|trapez\w+|kite|line|plane|point|sphere|cube|cone|cylinder|prism|pyramid)s?""",
     re.VERBOSE,
 )
 """Answers that a question can call for without naming them."""
 _SYMBOL = re.compile(r"(?<![A-Za-z])(?:[a-z]|[A-Z]+)(?![A-Za-z])")
 _MOST_MARKERS, _FEWEST_VALUES, _NUM_READ = 3, 3, 40
+_LEAST_SHARE = 0.02
+"""Of the answers that are words. In a large set real ones recur too, but there are many of them, and each is rare."""
 
 
 def as_word(answer: Any) -> str:
@@ -52,7 +59,8 @@ def find_markers(
             num_other += 1
     num_other += counts.total() - sum(count for _, count in counts.most_common(_MOST_MARKERS))
     is_mathematics = len(values) >= _FEWEST_VALUES and num_mathematical >= max(3 * num_other, counts.total() / 3)
-    suspects = [word for word, count in counts.items() if word in known or (is_mathematics and count > 1)]
+    fewest = max(2, _LEAST_SHARE * counts.total())
+    suspects = [word for word, count in counts.items() if word in known or (is_mathematics and count >= fewest)]
     prompts = {word: set(map(prompt_of, numbers[word])) for word in suspects}  # copies of one row do not recur
     return frozenset(
         word for word, texts in prompts.items() if (len(texts) > 1 or word in known) and not is_offered(word, texts)

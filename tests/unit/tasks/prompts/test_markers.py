@@ -81,10 +81,27 @@ def test_real_answers_stay(rows):
     assert (len(trained + scored), warnings) == (len(rows), [])
 
 
+TERMS = ["even", "odd", "isosceles", "parabola", "undefined", "Right triangle", "converges", "hexagon", "irrational"]
+
+
+@QUICK
+@given(st.integers(30, 100), MARKERS, st.dictionaries(st.sampled_from(TERMS), st.integers(2, 9), min_size=1))
+def test_terms_of_mathematics_stay_beside_markers(num, markers, terms):
+    real = sums(num) + rows_with(terms, "Classify case {}.")
+    trained, scored, _ = read(real + rows_with(markers))
+    assert sorted(trained + scored) == sorted(row["answer"] for row in real)
+
+
+def test_rare_words_of_a_large_set_stay_beside_its_markers():
+    real = sums(600) + rows_with({"Alice": 3, "Bob": 2, "red": 3, "northwest": 2}, "Puzzle {}?")
+    trained, scored, _ = read(real + rows_with({"proof": 150, "notfound": 30}))
+    assert sorted(trained + scored) == sorted(row["answer"] for row in real)
+
+
 def test_a_marker_of_the_training_set_need_not_recur_in_an_evaluation_set():
-    test = sums(50)[40:] + rows_with({"proof": 1, "circle": 1, "None": 2}, "Other claim {}.")
+    test = sums(50)[40:] + rows_with({"proof": 1, "red": 1, "None": 2}, "Other claim {}.")
     _, scored, _ = read(sums(30) + rows_with({"proof": 3}), test)
-    assert [answer for answer in scored if answer.isalpha()] == ["circle"]
+    assert [answer for answer in scored if answer.isalpha()] == ["red"]
 
 
 def test_a_reward_of_the_users_own_and_a_run_of_an_earlier_release_keep_their_rows():
