@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from statistics import fmean
+from statistics import fmean, median
 
 from gvm_api.iteration import IterationRecord, Metric
 from gvm_api.spec import JobSpec
@@ -119,7 +119,8 @@ class TrainingCurve:
         """What would be left of a held-out score if the model were the cause of the fall."""
         assert self.fall is not None
         zero = min(0.0, *(point.reward for point in self.points))
-        kept = (mean_reward(self.fall.newest) - zero) / (mean_reward(self.fall.best) - zero)
+        low = median(point.reward for point in self.fall.newest)  # the first of them may precede the drop
+        kept = (low - zero) / (mean_reward(self.fall.best) - zero)
         if metric == "accuracy":  # a reward with a large constant part keeps more than the accuracy would
             return before * min(kept, 1 - LOST)
         return before - self.fall.size if min(zero, before) < 0 else before * kept

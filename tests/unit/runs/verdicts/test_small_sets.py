@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 from health_records import iteration, iterations, job_spec, scores
+from scipy.stats import binom, binomtest, norm
 
 from gvm_runs.verdicts.good_models import GoodModels
 
@@ -67,8 +68,21 @@ def test_ten_rows_are_enough_to_see_that_successes_have_stopped():
     assert [GoodModels(SPEC, lines[: end + 1]).best([end]) for end in (2, 5)] == [2, None]
 
 
-@pytest.mark.parametrize(("set_size", "most_stopped"), [(10, 5), (32, 1), (256, 0)])
-def test_a_set_that_shows_the_model_to_be_fine_lets_a_curriculum_go_on(set_size, most_stopped):
+def chance_to_show_nothing(set_size):
+    """That of `shows_model_fine`, enumerated for accuracies from 0.5 to 0.9 and a reward that drops to an eighth."""
+    counts = np.arange(set_size + 1)
+    low_ends = np.array([binomtest(count, set_size).proportion_ci(method="wilson").low for count in counts])
+    before, during = counts[:, None] / set_size, counts / set_size
+    shows_nothing = (during < (before + before / 8) / 2) | (low_ends <= before / 8)
+    chances = binom.pmf(counts, set_size, np.linspace(0.5, 0.9, 41)[:, None])
+    return np.mean([each @ shows_nothing @ each for each in chances])
+
+
+@pytest.mark.parametrize(("set_size", "stated", "num_runs"), [(10, 0.06, 200), (32, 0.02, 25), (256, 0.02, 25)])
+def test_a_set_that_shows_the_model_to_be_fine_lets_a_curriculum_go_on(set_size, stated, num_runs):
+    """The stated rates are those of docs/tuning.md. Any of 9 pairs of scores may also differ by 3 standard errors."""
     rng, training = np.random.default_rng(set_size), [0.8] * 8 + [0.1] * 13
-    runs = (follow(rng, training, [rng.uniform(0.5, 0.9)] * 21, prompts=64, set_size=set_size) for _ in range(25))
-    assert sum(models.ends_run for models, _ in runs) <= most_stopped
+    runs = (follow(rng, training, [rng.uniform(0.5, 0.9)] * 21, prompts=64, set_size=set_size) for _ in range(num_runs))
+    chance = chance_to_show_nothing(set_size) + 9 * norm.sf(3)
+    assert chance <= stated
+    assert sum(models.ends_run for models, _ in runs) <= binom.ppf(0.999, num_runs, chance)
