@@ -136,7 +136,8 @@ class _Trials:
         if not (pairs := asked + usual):
             return [], []
         tried = [each.value for pair in pairs for each in (pair.right, pair.wrong)]
-        if finding := confusion(asked or usual, part, self.field):
+        inputs = self.verifier.inputs if len({*values, *tried}) == 1 else ""
+        if finding := confusion(asked or usual, part, self.field, inputs=inputs):
             self.say(finding)
         if _has_verdicts(part, values + tried) and (finding := accepted_wrong_answer(pairs, part, self.field)):
             self.say(finding)

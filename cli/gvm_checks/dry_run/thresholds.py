@@ -106,15 +106,19 @@ async def _scored(
     return None if value is None else Scored(value, attempt, verdict)
 
 
-def confusion(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | None:
-    """A warning if the part tells none of these pairs apart. Only a remark if it may need what cannot be made up."""
+def confusion(pairs: Sequence[Pair], part: RewardPart, field: str, *, inputs: str) -> Finding | None:
+    """A warning if the part tells none of these pairs apart. Only a remark if it may need what cannot be made up.
+
+    `inputs` says what the parameters get of a function that has given all responses the same value.
+    """
     if any(pair.is_told_apart for pair in pairs):
         return None
     right, wrong, _ = pairs[0]
     reason = f"a right answer gets no more than a wrong one: {right.text}, and {wrong.text}"
     row = right.attempt.example.row
-    if row.kind == "open" or not (part.accepts(wrong.value) or len(list(_asked_forms(row))) == 1):
+    if row.kind == "open" or not (inputs or part.accepts(wrong.value) or len(list(_asked_forms(row))) == 1):
         return Finding("shown", f"among the made-up responses, {reason}; try real ones with gvm score --job")
+    reason += f", as do all made-up responses ({inputs})" if inputs else ""
     fix = "unless it needs more than the row's answer, correct the reward, or ask for its form in the prompt"
     return Finding("warning", SpecProblem(field, reason, f"{fix}; gvm score --job tries other responses"))
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import RewardSpec
 from gvm_api.spec.reward import Difference
 from gvm_api.wording import quoted
@@ -29,6 +30,7 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
 
     Raises:
         OpenQuestionError: the answers justify no built-in reward, or it would misjudge most rows.
+        ValueError: it would pay copies of the questions.
     """
     if (task := data.task) is None:
         plan = RewardPlan(type=option or "math", instruction=IN_A_BOX * (option != "exact"), note="")
@@ -93,21 +95,24 @@ def _harmless_differences(task: Task) -> list[Difference]:
 
 
 def _tried(plan: RewardPlan, task: Task) -> RewardPlan:
-    """The plan if it judges most rows rightly. Otherwise plain numbers are compared as text."""
-    if not (fault := _main_fault(plan, task)):
+    """The plan if it judges most rows rightly, and pays no wrong response. Otherwise plain numbers count as text."""
+    if (fault := _main_fault(plan, task)) is None:
         return plan
     ignore: list[Difference] = ["fullStop", "order"] if "order" in plan.ignore else ["fullStop"]
     exact = replace(plan, type="exact", pattern=plan.pattern or marked_pattern(task), ignore=ignore)
     if all(_NUMBER.fullmatch(row.final) for row in task.rows) and not _main_fault(exact, task):
-        return replace(exact, note=f", because {fault}")
-    raise OpenQuestionError("--reward", [f"{fault}.", f"To avoid that, {_OWN}."], {plan.type: "use it all the same"})
+        return replace(exact, note=f", because {fault.reason}")
+    if fault.is_proved:  # validate would refuse the job, so there is nothing to offer
+        raise ValueError(f"--reward: {fault.reason}; remove such rows, give --answer-parts for lists, or {_OWN}")
+    doubt = [f"{fault.reason}.", f"To avoid that, {_OWN}."]
+    raise OpenQuestionError("--reward", doubt, {plan.type: "use it all the same"})
 
 
-def _main_fault(plan: RewardPlan, task: Task) -> str:
+def _main_fault(plan: RewardPlan, task: Task) -> SpecProblem | None:
     fields = {"type": plan.type, "pattern": plan.pattern, "ignore": plan.ignore, "requireOrder": plan.require_order}
-    part = RewardSpec.model_validate({name: value for name, value in fields.items() if value}).deciding
-    faults = () if task.problems.first_object else misjudged_rows(part, task)
-    return next((fault.reason for rows, fault in faults if 2 * len(rows) > len(task.rows)), "")
+    part = RewardSpec.model_validate({name: value for name, value in fields.items() if value or value is False})
+    faults = () if task.problems.first_object else misjudged_rows(part.deciding, task)
+    return next((fault for rows, fault in faults if fault.is_proved or 2 * len(rows) > len(task.rows)), None)
 
 
 def _with_note(plan: RewardPlan, data: DataPlan) -> RewardPlan:

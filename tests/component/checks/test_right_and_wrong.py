@@ -27,6 +27,9 @@ def shortest(completions, **kwargs):
 def only_form(completion, answer):
     return "<answer>" in completion
 
+def constant(text, gold):
+    return "<result>" in gold
+
 def raising(completion, answer):
     return 1 if re.search(r"boxed.(.*).", completion)[1] == answer else -1
 
@@ -65,6 +68,21 @@ def validate(*settings):
 def test_validate_says_if_no_threshold_separates_them():
     init(THINK, "only_form")
     assert "a right answer gets no more than a wrong one" in validate()
+
+
+def test_init_says_what_the_parameters_of_a_constant_reward_get():
+    assert "(text gets the response, gold gets the answer)" in " ".join(init("", "constant")[1].split())
+    Path("job.yaml").unlink()
+    assert "gets no more" not in init("", "right")[1]
+
+
+def test_init_compares_numbers_as_text_if_math_pays_copies_of_some_questions():
+    forms = ["What is {} * 14?", *["Tom has {} boxes of 14 pens. How many pens has he?"] * 4]
+    rows = [{"question": forms[number % 5].format(number), "answer": number * 14} for number in range(2, 62)]
+    Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    result = CliRunner().invoke(app, ["init", "--model=org/model", "--gpus=0", "--dataset=rows.jsonl"])
+    assert (result.exit_code, load_job(Path("job.yaml")).spec.reward.type) == (0, "exact")
+    assert CliRunner().invoke(app, ["validate", "job.yaml"]).exit_code == 0
 
 
 def test_validate_refuses_a_threshold_that_accepts_a_wrong_answer():

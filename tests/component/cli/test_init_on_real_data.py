@@ -284,10 +284,10 @@ def paired(make_row):
         (paired(lambda at: (f"Factor $x^2+{at}x$.", f"x(x+{at})")), "math", "a copy of the question"),
     ],
 )
-def test_a_reward_that_misjudges_most_rows_is_only_written_on_request(rows, reward, says):
+def test_a_reward_that_pays_copies_is_neither_chosen_nor_offered(rows, reward, says):
     result = init(rows)
     assert (result.exit_code, says in result.stderr, Path("job.yaml").exists()) == (2, True, False), result.output
-    assert f"--gpus 0 --reward {reward}" in result.stderr
+    assert f"--reward {reward}" not in result.stderr
     assert says in warnings(new_job(rows, f"--reward={reward}")[0])[0]
 
 

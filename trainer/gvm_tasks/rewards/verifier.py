@@ -87,6 +87,8 @@ class Verifier:
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self.columns: set[str] | None = set()
         """The names under which the parts may read a row's columns. None if one may read any."""
+        self.inputs = ""
+        """See `RewardInfo.inputs`."""
         self._answer_parameters: set[str] = set()
         self._max_iterations = job.algorithm.max_iterations if job else 1
         self._only_reports = job is not None and not job.algorithm.trains_on_reward
@@ -220,6 +222,7 @@ class Verifier:
         }
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
+        self.inputs = "; ".join(info.inputs for info in infos if info.inputs)
         reads_any = any(info.columns is None for info in infos)
         self.columns = None if reads_any else {name for info in infos for name in info.columns or ()}
         self._answer_parameters = {info.answer_parameter for info in infos} - {""}

@@ -36,6 +36,8 @@ class RewardInfo(NamedTuple):
     takes_lists: bool = False
     answer_parameter: str = ""
     """The parameter that gets the answer, unless the row has a column of that name. Empty without one."""
+    inputs: str = ""
+    """What a function's parameters get, in words."""
 
 
 def load(
@@ -65,6 +67,7 @@ def load(
             reward.columns(),
             reward.convention.kind == "trl",
             next((name for name, role in reward.convention.roles.items() if role == "answer"), ""),
+            ", ".join(f"{name} gets the {role}" for name, role in reward.convention.roles.items()),
         )
         if reward.is_async:
             return partial(_await_function, reward), info
