@@ -9,7 +9,7 @@ from contextlib import suppress
 import psutil
 from benchmarks.chaos.points import ALLOCATOR, ENGINE, RANK_0, RANK_1, ROLLOUT, TORCHRUN, VERIFIER, Blow
 
-from gvm_cli.run.processes import is_running
+from gvm_cli.records.process_record import is_running
 
 _SERVERS = ("benchmarks.chaos.server", "vllm.entrypoints")
 

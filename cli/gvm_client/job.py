@@ -41,7 +41,7 @@ class Job(ABC):
         """Stop it and keep its checkpoints, like Ctrl-C or `suspend: true`."""
 
     def wait(self, timeout: float = 24 * 3600) -> JobStatus:
-        """Wait until it has succeeded, for at most `timeout` seconds.
+        """Wait until it has succeeded, for at most `timeout` seconds. It says so if the job has collapsed.
 
         Raises:
             JobError: it has failed, was stopped, or has left no good model.
@@ -54,6 +54,8 @@ class Job(ABC):
             if has_ended and status.has_ended_without_model:
                 raise JobError(f"job {self.name} has no good model: {status.message}")
             if has_ended and status.phase == "Succeeded":
+                if status.heading != status.phase:
+                    print(f"job {self.name}: {status.heading}: {status.message}", file=sys.stderr)
                 return status
             if has_ended:
                 raise JobError(f"job {self.name} is {state}")

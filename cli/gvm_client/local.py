@@ -17,10 +17,10 @@ from gvm_api.errors import SpecError
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL, JobStatus
+from gvm_api.status import JobStatus
 from gvm_cli.main import ERRORS_FILE
 from gvm_cli.records import local_runs
-from gvm_cli.run.processes import is_running, runner_of
+from gvm_cli.records.process_record import is_running, runner_of
 from gvm_client.job import Job, JobError
 from gvm_runs.directory import RunDirectory
 from gvm_runs.models import RunModels
@@ -91,16 +91,8 @@ class LocalJob(Job):
         return self._runner
 
     def _poll(self) -> tuple[JobStatus, bool]:
-        has_ended, status = self._live_runner() is None, local_runs.read_status(self.run_dir)
-        may_have_succeeded = has_ended and status.phase in ("Pending", "Succeeded")
-        models = RunModels.read(RunDirectory(self.run_dir)) if may_have_succeeded else None
-        if models is not None and status.phase == "Pending" and models.has_finished:
-            status = JobStatus(phase="Succeeded")  # a copy of a cluster's run has no status
-        if models is not None and status.phase == "Succeeded":
-            status = models.described_in(status)  # earlier releases called more models good
-        if has_ended and status.phase not in (*TERMINAL, "Suspended"):
-            status = status.model_copy(update={"phase": "Suspended", "message": "it was killed; submit it to resume"})
-        return status, has_ended
+        has_ended = self._live_runner() is None
+        return local_runs.current_status(self.run_dir, has_ended=has_ended), has_ended
 
     def _models(self) -> AbstractContextManager[RunModels | None]:
         return nullcontext(RunModels.read(RunDirectory(self.run_dir)))

@@ -5,7 +5,7 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path, PurePosixPath
 from typing import Self
 
@@ -13,7 +13,7 @@ from gvm_api.finite_json import read_object
 from gvm_api.iteration import IterationRecord, read_record
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_api.status import NO_GOOD_MODEL, Condition, JobStatus
+from gvm_api.status import COLLAPSED, NO_GOOD_MODEL, Condition, JobStatus
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import ModelOrigin
 from gvm_runs.verdicts.best import best_of
@@ -91,13 +91,16 @@ class RunModels:
         """The status of the finished run, with its default model. Without one, it has failed, and says why."""
         lack, model = self.lack_of_good_model, default_model(self.good, self.iterations)
         progress = status.progress.updated(model=model, has_no_good_model=bool(lack) or None)
-        if not lack:
-            return status.model_copy(update={"progress": progress})
         when = status.completion_time or f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
-        failed = Condition(type="Failed", status="True", reason=NO_GOOD_MODEL, message=lack, last_transition_time=when)
-        return status.model_copy(
-            update={"phase": "Failed", "conditions": (failed,), "progress": progress, "message": lack}
-        )
+        condition = partial(Condition, last_transition_time=when)
+        status = status.model_copy(update={"progress": progress})
+        if lack:
+            failed = condition(type="Failed", status="True", reason=NO_GOOD_MODEL, message=lack)
+            return status.model_copy(update={"phase": "Failed", "conditions": (failed,), "message": lack})
+        if collapse := self.good.collapse:
+            collapsed = condition(type="Learning", status="False", reason=COLLAPSED, message=collapse.evidence)
+            return status.model_copy(update={"conditions": (collapsed,)})
+        return status
 
     @cached_property
     def iterations(self) -> list[int]:

@@ -67,6 +67,7 @@ def test_the_example_is_admitted_and_defaulted(namespace: str) -> None:
     assert listed.split("\n")[0].split() == [
         "NAME",
         "PHASE",
+        "FINDING",
         "ITERATION",
         "ACCURACY",
         "REWARD",

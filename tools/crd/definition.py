@@ -14,6 +14,7 @@ GROUP, _, VERSION = API_VERSION.partition("/")
 PLURAL = "gvmtrainingjobs"
 COLUMNS = (
     ("Phase", "string", ".status.phase", 0),
+    ("Finding", "string", '.status.conditions[?(@.type=="Learning")].reason', 0),
     ("Iteration", "string", ".status.progress.summary", 0),
     ("Accuracy", "number", ".status.progress.accuracy", 0),
     ("Reward", "number", ".status.progress.evalReward.mean", 0),

@@ -29,6 +29,9 @@ spec:
     - name: Phase
       type: string
       jsonPath: .status.phase
+    - name: Finding
+      type: string
+      jsonPath: .status.conditions[?(@.type=="Learning")].reason
     - name: Iteration
       type: string
       jsonPath: .status.progress.summary

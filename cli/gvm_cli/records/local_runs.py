@@ -19,9 +19,10 @@ from gvm_api.job_file.resolution import check_fits, resolve
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import JobStatus
+from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children import manifests
 from gvm_runs.directory import RunDirectory, replace_file
+from gvm_runs.models import RunModels
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -266,6 +267,21 @@ def write_job(run_dir: Path, job: GVMTrainingJob, *, to: Path | None = None) -> 
         raise InvalidJobError(
             [f"--run-dir: {path} cannot be written ({error.strerror}); fix this, or choose another directory"]
         ) from error
+
+
+def current_status(run_dir: Path, *, has_ended: bool) -> JobStatus:
+    """The run's status with its outcome, if no `gvm run` works on it any more."""
+    status = read_status(run_dir)
+    if not has_ended:
+        return status
+    if status.phase in ("Pending", "Succeeded") and (models := RunModels.read(RunDirectory(run_dir))):
+        if status.phase == "Pending" and models.has_finished:
+            status = JobStatus(phase="Succeeded")  # a copy of a cluster's run has no status
+        if status.phase == "Succeeded":
+            return models.described_in(status)  # earlier releases called more models good
+    if status.phase in (*TERMINAL, "Suspended"):
+        return status
+    return status.model_copy(update={"phase": "Suspended", "message": "it was killed, and can be resumed"})
 
 
 def read_status(run_dir: Path) -> JobStatus:

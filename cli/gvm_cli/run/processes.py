@@ -16,8 +16,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import psutil
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 
+from gvm_cli.records.process_record import Member, Record, is_running
 from gvm_cli.run import shared_memory
 from gvm_host.parent_end import end_with_this_process
 from gvm_host.root_cause import is_consequence, last_line, root_cause
@@ -26,7 +27,6 @@ from gvm_runs.directory import replace_file
 _VARIABLE = re.compile(r"\$(\$?)\(([\w.-]+)\)")
 _LOG_TAIL_BYTES = 65536
 _KILL_SECONDS = 5.0
-_CLOCK_SLACK_SECONDS = 2.0
 
 
 @dataclass(kw_only=True, slots=True)
@@ -107,13 +107,6 @@ class Process:
         with self.log.open("rb") as file:
             file.seek(max(start, self.log.stat().st_size - _LOG_TAIL_BYTES))
             return file.read().decode(errors="replace")
-
-
-def is_running(process: psutil.Process) -> bool:
-    """Whether the process is still running. A new process with the same ID does not count."""
-    with contextlib.suppress(psutil.NoSuchProcess):
-        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
-    return False
 
 
 def expand(command: Sequence[str], env: Mapping[str, str]) -> list[str]:
@@ -222,48 +215,15 @@ def resident_bytes(processes: Sequence[Process]) -> int:
     return total
 
 
-class _Member(BaseModel):
-    pid: int
-    create_time: float
-
-    @classmethod
-    def from_process(cls, process: psutil.Process) -> _Member:
-        return cls(pid=process.pid, create_time=process.create_time())
-
-    def live_process(self) -> psutil.Process | None:
-        """The process, unless it has ended, or its ID now belongs to another one."""
-        with contextlib.suppress(psutil.NoSuchProcess):
-            process = psutil.Process(self.pid)
-            # The kernel counts from the boot, and the clock may have been changed since.
-            if abs(process.create_time() - self.create_time) < _CLOCK_SLACK_SECONDS and is_running(process):
-                return process
-        return None
-
-
-class _Record(BaseModel):
-    runner: _Member | None = None
-    processes: list[_Member]
-    segments: list[str]
-
-
 def record(processes: Sequence[Process], path: Path) -> None:
     """Record processes and their shared memory, so that the next start can clean up after a crash."""
     entries = []
     for member in {member for process in processes for member in process.family()}:
         with contextlib.suppress(psutil.NoSuchProcess):
-            entries.append(_Member.from_process(member))
+            entries.append(Member.from_process(member))
     segments = sorted({segment for process in processes for segment in process.segments})
-    content = _Record(runner=_Member.from_process(psutil.Process()), processes=entries, segments=segments)
+    content = Record(runner=Member.from_process(psutil.Process()), processes=entries, segments=segments)
     replace_file(path, content.model_dump_json())
-
-
-def runner_of(path: Path) -> psutil.Process | None:
-    """The process that has written a `record`. None if it has ended, or if there is no readable record."""
-    try:
-        runner = _Record.model_validate_json(path.read_bytes()).runner
-    except FileNotFoundError, ValidationError:
-        return None
-    return runner.live_process() if runner else None
 
 
 def end_recorded(path: Path) -> int:
@@ -277,7 +237,7 @@ def end_recorded(path: Path) -> int:
     if not path.exists():
         return 0
     try:
-        recorded = _Record.model_validate_json(path.read_bytes())
+        recorded = Record.model_validate_json(path.read_bytes())
     except ValidationError as error:
         path.unlink()
         raise ValueError(

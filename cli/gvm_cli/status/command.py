@@ -4,7 +4,7 @@ import re
 import signal
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -14,12 +14,16 @@ from typing import Annotated
 import typer
 from rich.console import Console
 from rich.live import Live
+from rich.text import Text
 
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import KIND
 from gvm_cli.cluster_job import connection, jobs_with_labels, no_such_job
+from gvm_cli.records.local_runs import current_status
+from gvm_cli.records.process_record import runner_of
 from gvm_cli.status.view import View, detail, table
+from gvm_cli.terminal import printable
 from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_runs.directory import RunDirectory
 
@@ -30,7 +34,7 @@ _OBJECT_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
 
 def status(
     name: Annotated[
-        str | None, typer.Argument(help="Show this job in detail. Default: all jobs of the namespace.")
+        str | None, typer.Argument(help="A job, or the path of a run. Default: all jobs of the namespace.")
     ] = None,
     namespace: Annotated[
         str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
@@ -58,11 +62,16 @@ def status(
     Example: gvm status -l sweep=lr
     """
     try:
-        _check(name, namespace, all_namespaces)
         if name and selector is not None:
             raise ValueError("--selector cannot be combined with NAME; remove one of them")
-        with connection(namespace, everywhere=all_namespaces) as (cluster, place):
-            look = partial(_job_view, cluster, place, name) if name else partial(_table_view, cluster, place, selector)
+        with ExitStack() as stack:
+            if name and not _OBJECT_NAME.fullmatch(name) and RunDirectory(Path(name)).job.exists():
+                look = partial(_run_view, Path(name))
+            else:
+                _check(name, namespace, all_namespaces)
+                cluster, place = stack.enter_context(connection(namespace, everywhere=all_namespaces))
+                look = partial(_table_view, cluster, place, selector)
+                look = partial(_job_view, cluster, place, name) if name else look
             if watch:
                 _watch(look, as_json=as_json)
             else:
@@ -78,8 +87,6 @@ def status(
 def _check(name: str | None, namespace: str | None, all_namespaces: bool) -> None:
     if all_namespaces and (name or namespace):
         raise ValueError("--all-namespaces cannot be combined with NAME or --namespace; remove one of them")
-    if name and not _OBJECT_NAME.fullmatch(name) and RunDirectory(Path(name)).job.exists():
-        raise ValueError(f"NAME: {name!r} is a run on this machine, and not a job in a cluster; use gvm report for it")
     for argument, text in (("NAME", name), ("--namespace", namespace)):
         if text is not None and not _OBJECT_NAME.fullmatch(text):
             raise ValueError(f"{argument}: {text!r} is not a valid name; use lower-case letters, digits and '-'")
@@ -97,6 +104,12 @@ def _job_view(cluster: Cluster, namespace: str, name: str) -> View:
     except ClusterError as error:  # permission to read jobs does not include events
         events, remark = (), f"events cannot be read: {_explain_error(error)}"
     return replace(detail(job, events, datetime.now(UTC)), remark=remark)
+
+
+def _run_view(path: Path) -> View:
+    status = current_status(path, has_ended=runner_of(RunDirectory(path).processes) is None)
+    shown = Text(printable(f"{path}: {status.heading}: {status.message}".removesuffix(": ")))
+    return View(shown=shown, data={"path": str(path), "status": status.model_dump(mode="json")})
 
 
 def _explain_error(error: ClusterError) -> str:

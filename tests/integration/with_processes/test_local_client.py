@@ -9,7 +9,7 @@ import pytest
 from local_runs import manifest, wait_for
 
 import gvm_client
-from gvm_cli.run.processes import runner_of
+from gvm_cli.records.process_record import runner_of
 
 LEARNER = """
 import os, pathlib, time

@@ -1,11 +1,14 @@
 """Which model is meant by best and final, for commands and the client."""
 
 import json
+from contextlib import suppress
 
 import pytest
 from job_cases import job_with
+from typer.testing import CliRunner
 
 import gvm_client
+from gvm_cli.main import app
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import ModelOrigin
 from gvm_runs.models import NoSuchModelError, RunModels
@@ -54,6 +57,19 @@ def finished(folder, accuracies, *, kept):
     (final := RunDirectory(folder).final_model).mkdir(parents=True)
     ModelOrigin(iteration=kept[-1], base_weights="", training="").write(final)
     return recorded(folder, accuracies, kept=kept, length=kept[-1], num_prompts=256), gvm_client.attach(folder)
+
+
+@pytest.mark.parametrize(
+    ("accuracies", "heading"),
+    [([0.5, 0.8, 0.8], "Succeeded"), ([0.5, 0.8, 0.05], "Collapsed"), ([0.66, 0.55, 0.54], "Failed")],
+)
+def test_the_client_and_gvm_status_name_the_same_outcome(tmp_path, capsys, accuracies, heading):
+    _, job = finished(tmp_path, accuracies, kept=[1, 2])
+    assert job.status().heading == heading
+    assert CliRunner().invoke(app, ["status", str(tmp_path)]).stdout.startswith(f"{tmp_path}: {heading}")
+    with suppress(gvm_client.JobError):
+        job.wait()
+    assert ("Collapsed" in capsys.readouterr().err) == (heading == "Collapsed")
 
 
 def test_a_run_that_is_clearly_worse_than_its_start_has_no_model_for_any_command(tmp_path):

@@ -80,7 +80,7 @@ def test_every_column_shows_a_field_of_its_type() -> None:
     (version,) = definition()["spec"]["versions"]
     columns = version["additionalPrinterColumns"]
     assert [c["name"] for c in columns if "priority" not in c] == (
-        ["Phase", "Iteration", "Accuracy", "Reward", "Accept", "Rollout", "Learner", "Age"]
+        ["Phase", "Finding", "Iteration", "Accuracy", "Reward", "Accept", "Rollout", "Learner", "Age"]
     )
     assert [c["name"] for c in columns if c.get("priority") == 1] == ["Restarts", "Message"]
     for column in columns:

@@ -302,13 +302,6 @@ def test_wrong_input_is_exit_2_and_one_line(api: Api, kubeconfig: Path, args: li
     assert (result.exit_code, result.stdout, result.stderr) == (2, "", f"gvm: {line}\n")
 
 
-def test_a_run_directory_gets_the_command_that_reads_it(kubeconfig: Path, tmp_path: Path) -> None:
-    (tmp_path / "job.yaml").touch()
-    result = gvm(kubeconfig, str(tmp_path))
-    assert result.exit_code == 2
-    assert result.stderr.endswith("is a run on this machine, and not a job in a cluster; use gvm report for it\n")
-
-
 @pytest.mark.parametrize(
     "text",
     [None, "", "just a word", "a: [", "clusters: []", kubeconfig_text("http://x").replace("name: lab", "name: other")],
