@@ -48,8 +48,11 @@ class RightChoice(NamedTuple):
         letter, value = letter_and_value(reading)
         if letter.isupper() and letter in map(str.upper, self.others):
             return True
-        return not is_spelt(self.value, value) and any(
-            is_spelt(other, value) or (is_equal(other, value) and not is_equal(self.value, value))
+        if is_spelt(self.value, value):
+            return False
+        alternatives = () if is_equal(self.value, value) else {value, *value.split(" or ")}
+        return any(
+            is_spelt(other, value) or any(is_equal(other, each) for each in alternatives)
             for other in self.others.values()
         )
 
