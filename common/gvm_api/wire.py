@@ -15,7 +15,6 @@ from gvm_api.migrations.allocator import current_rules_request
 from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.migrations.new_jobs import checked_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
-from gvm_api.stopping import StoppingRule
 
 Norm = Annotated[float, Field(ge=0, le=1e100, allow_inf_nan=False)]
 """A norm whose square is finite as well."""
@@ -355,10 +354,6 @@ class Rules(Contract):
 
     chances: tuple[float, ...] = _omitted_if_default(())
     """Under `gvm_auto`, the probability that each prompt had of being chosen. Otherwise empty."""
-
-    def rule(self, at: int) -> StoppingRule:
-        """The rule of the prompt at this position."""
-        return StoppingRule(self.first_rounds[at])
 
 
 class PromptPosterior(Contract):

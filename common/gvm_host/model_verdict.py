@@ -30,7 +30,7 @@ _NOT_CAUSAL = re.compile(
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Verdict:
+class ModelSupport:
     """A row of the table. Each way of training has the reason why it fails, which is empty if it works."""
 
     model_type: str
@@ -60,7 +60,7 @@ class Verdict:
         return [SpecProblem(_FIELD, reason, "run gvm doctor before a long job")] if self.untried else []
 
 
-def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None = None) -> Verdict:
+def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None = None) -> ModelSupport:
     """What is known about the model with this config.json.
 
     Raises:
@@ -69,13 +69,15 @@ def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None 
     _check_head(model, config)
     _check_unquantised(model, config)
     kind = str(config.get("model_type"))
-    verdict = verdicts().get(kind, Verdict(model_type=kind, untried="the table in docs/models.md does not have them"))
+    verdict = verdicts().get(
+        kind, ModelSupport(model_type=kind, untried="the table in docs/models.md does not have them")
+    )
     if kind in ("qwen4_exp", "qwen4_moe"):  # see `tools.architectures.syncs`
-        verdict = Verdict(model_type=kind, untried="only updates and weight syncs can be checked without a GPU")
+        verdict = ModelSupport(model_type=kind, untried="only updates and weight syncs can be checked without a GPU")
     if model.trust_remote_code and config.get("auto_map"):
-        verdict = Verdict(model_type=kind, untried="this one comes with its own code")
+        verdict = ModelSupport(model_type=kind, untried="this one comes with its own code")
     elif job is not None and (difference := _difference_from_trial(job, verdict)):
-        verdict = Verdict(model_type=kind, untried=difference)
+        verdict = ModelSupport(model_type=kind, untried=difference)
     if verdict.is_refused:
         reason = f"{kind} models cannot be trained, because {verdict.all_weights}"
         raise SpecError(_FIELD, reason, "choose one of the types that docs/models.md lists")
@@ -86,9 +88,9 @@ def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None 
 
 
 @cache
-def verdicts() -> dict[str, Verdict]:
+def verdicts() -> dict[str, ModelSupport]:
     """The table, by model type."""
-    return {kind: Verdict(model_type=kind, **row) for kind, row in json.loads(TABLE.read_bytes()).items()}
+    return {kind: ModelSupport(model_type=kind, **row) for kind, row in json.loads(TABLE.read_bytes()).items()}
 
 
 def not_causal(model: ModelSpec, kind: str) -> SpecError:
@@ -109,7 +111,7 @@ def architecture_of(config: Mapping[str, Any]) -> str:
     return str(names[0]) if names and isinstance(names, list) else ""
 
 
-def _difference_from_trial(job: JobSpec, verdict: Verdict) -> str:
+def _difference_from_trial(job: JobSpec, verdict: ModelSupport) -> str:
     """Why a failure in the table need not apply to this job. Empty if it does, or if there is none."""
     if (verdict.all_weights or verdict.nccl) and OTHER_CODE & job.rollout.engine_args.keys():
         return "rollout.engineArgs may choose other code of vLLM for this one"
@@ -145,7 +147,7 @@ def _check_unquantised(model: ModelSpec, config: Mapping[str, Any]) -> None:
     )
 
 
-def _check_way(job: JobSpec, verdict: Verdict) -> None:
+def _check_way(job: JobSpec, verdict: ModelSupport) -> None:
     """Check that the job trains and sends the model in a way that works."""
     models = f"{verdict.model_type} models"
     if job.model.lora is not None and verdict.adapter and job.syncs_adapter:

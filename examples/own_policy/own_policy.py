@@ -15,13 +15,11 @@ class LeastSeen(Policy):
 
     name = "least_seen"
     families = ("raft", "rloo")
-    is_settled = True  # results do not change how many samples a prompt gets
 
     def decide(self, block: Block) -> Decision:
         """groupSize for each prompt, starting with the least visited one."""
         size = block.allocation.group_size
         order = np.argsort(block.num_visits, kind="stable")
-        is_paid = np.cumsum(block.cost[order] * size) <= block.budget
         sizes = np.zeros(block.num_prompts, dtype=np.int64)
-        sizes[order[is_paid]] = size
+        sizes[order[: int(block.budget // size)]] = size
         return Decision.settled(sizes)

@@ -198,9 +198,9 @@ def test_options_that_cannot_take_full_effect_are_named(run, tmp_path, caplog) -
     ],
 )
 def test_a_task_that_would_not_be_chosen_gets_one_warning(accept_by, code_rewards, warning, caplog) -> None:
-    from gvm_trl.acceptance import Acceptance
+    from gvm_trl.acceptance import RewardThreshold
 
-    acceptance = Acceptance(["math", "code"], accept_by, 1)
+    acceptance = RewardThreshold(["math", "code"], accept_by, 1)
     rewards = np.array([[0, np.nan], [1, np.nan], *([np.nan, each] for each in code_rewards)])
 
     for _ in range(7):

@@ -5,13 +5,13 @@ from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
 
-from gvm_host.model_verdict import Verdict
+from gvm_host.model_verdict import ModelSupport
 
 PAGE = Path(__file__).parents[2] / "docs/models.md"
 _TABLE = re.compile(r"^\| result \| model types \|\n(\|.*\n)+", re.MULTILINE)
 
 
-def with_table(page: str, verdicts: Iterable[Verdict]) -> str:
+def with_table(page: str, verdicts: Iterable[ModelSupport]) -> str:
     """The page, with a row for each result in place of its table."""
     types = defaultdict(list)
     for verdict in verdicts:
@@ -20,7 +20,7 @@ def with_table(page: str, verdicts: Iterable[Verdict]) -> str:
     return _TABLE.sub(lambda _: f"| result | model types |\n|---|---|\n{rows}", page)
 
 
-def _result(verdict: Verdict) -> tuple[int, str]:
+def _result(verdict: ModelSupport) -> tuple[int, str]:
     """Its place in the table, and its text."""
     if verdict.untried:
         return 5, f"**not tried:** {verdict.untried}"

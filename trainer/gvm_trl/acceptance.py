@@ -14,7 +14,7 @@ _ROUNDING = 1e-6
 _CHECKED_BATCHES = 5
 
 
-class Acceptance:
+class RewardThreshold:
     """Applies `accept_by` and `accept_threshold` to the reward functions `names`.
 
     Without `accept_by`, the weighted sum of several functions decides.

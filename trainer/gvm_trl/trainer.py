@@ -21,7 +21,7 @@ from trl import GRPOTrainer
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_tasks.prompts.rate_cells import as_results
-from gvm_trl.acceptance import Acceptance
+from gvm_trl.acceptance import RewardThreshold
 from gvm_trl.loader import ChoosingLoader, is_replaceable
 from gvm_trl.row_identity import Row, RowFinder
 from gvm_trl.selector import Selector
@@ -116,7 +116,9 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         dataset = self.train_dataset
         self._num_candidates = round(self._candidates_per_prompt * self._num_groups)
         if self._estimated is None or self._acceptance.names != self.reward_func_names:
-            self._acceptance: Acceptance = Acceptance(self.reward_func_names, self._accept_by, self._accept_threshold)
+            self._acceptance: RewardThreshold = RewardThreshold(
+                self.reward_func_names, self._accept_by, self._accept_threshold
+            )
         if self._estimated != (dataset, self.num_generations):  # a Dataset is only equal to itself
             self._finder = RowFinder(dataset)
             self._known_results, self._prompts_checksum = _known_results(dataset, self._known_rates), _checksum(dataset)

@@ -90,11 +90,6 @@ class Block:
         """The number of prompts, m."""
         return len(self.prompt_ids)
 
-    @property
-    def cost(self) -> FloatArray:
-        """What one sample of each prompt takes from the budget, which is 1; shape (m,)."""
-        return np.ones(self.num_prompts)
-
     def generator(self, *stream: int) -> np.random.Generator:
         """A random generator that gives the same numbers if the iteration is repeated.
 
@@ -110,11 +105,6 @@ class Decision:
 
     first_rounds: IntArray
     """Number of samples of each prompt, shape (m,). 0 skips the prompt."""
-
-    limits: IntArray | None = None
-    """With `looks`, asks for further samples after the first results. Such a decision is refused."""
-
-    looks: tuple[int, ...] = ()
 
     is_explored: BoolArray | None = None
     """Which prompts are sampled at random although they are not worth it, shape (m,). None if there are none."""
@@ -142,9 +132,6 @@ class Policy(ABC):
 
     families: ClassVar[tuple[Family, ...]]
     """The families of algorithms for which it is sound: raft (raft, raftpp), rloo (all that compare), or both."""
-
-    is_settled: ClassVar[bool] = True
-    """Whether the number of samples is fixed beforehand. A policy that denies it is refused."""
 
     @abstractmethod
     def decide(self, block: Block) -> Decision:

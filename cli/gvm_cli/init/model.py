@@ -10,7 +10,7 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_checks.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
 from gvm_checks.plan.model_shape import ModelShape, model_shape
-from gvm_host.model_verdict import Verdict, verdict_on
+from gvm_host.model_verdict import ModelSupport, verdict_on
 
 _THINKING_NAME = re.compile(r"(?<![a-z])(think(ing)?|reasoning|r1|qwq|magistral|gpt-oss)(?![a-z\d])", re.IGNORECASE)
 _DIRECT_NAME = re.compile(r"qwen.*-(base|instruct)", re.IGNORECASE)
@@ -35,7 +35,7 @@ class Model:
             raise ValueError(self.problem)
         return model_shape(self.config)
 
-    def verdict(self) -> Verdict:
+    def verdict(self) -> ModelSupport:
         """What is known about training it. Raises ValueError if no job can."""
         try:
             return verdict_on(ModelSpec(path=self.path), self.config)

@@ -20,7 +20,7 @@ from gvm_cli.checking import check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.packages import exit_unless_installed
 from gvm_cli.probe.advice import Advice, advise, format_saving
-from gvm_cli.probe.verdict import Verdict, verdict_on
+from gvm_cli.probe.verdict import Conclusion, verdict_on
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.terminal import new_console, print_table, printable, warn
 from gvm_cli.trials.running import (
@@ -87,7 +87,7 @@ def probe(
         print_probe(new_console(), measured, advice, verdict)
 
 
-def print_probe(console: Console, measured: Probe, advice: Advice, verdict: Verdict) -> None:
+def print_probe(console: Console, measured: Probe, advice: Advice, verdict: Conclusion) -> None:
     """Print a probe for people."""
     counts = measured.prompts_by_accepted
     rows = [

@@ -20,7 +20,7 @@ _CLEAR_SAVING = 1.1
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Verdict:
+class Conclusion:
     """The probe's conclusion."""
 
     baseline: Choice
@@ -36,16 +36,16 @@ def choice_of(saving: Interval | None) -> Choice:
     return "group" if saving is not None and saving.high < 1 else "undecided"
 
 
-def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
+def verdict_on(job: GVMTrainingJob, probe: Probe) -> Conclusion:
     """The baseline to use. If neither is clearly better, the job keeps its own."""
     spec, forecast = job.spec, probe.forecast
     saving = forecast.baseline if forecast else None
     if conflict := _need_for_groups(spec):
         reason = f"use groups, which this job needs: {conflict}"
-        return Verdict(baseline="group", reason=reason, settings=advise(job, probe).settings)
+        return Conclusion(baseline="group", reason=reason, settings=advise(job, probe).settings)
     if saving is None:
         reason = "these samples cannot tell which baseline is better"
-        return Verdict(baseline="undecided", reason=reason, settings=advise(job, probe).settings)
+        return Conclusion(baseline="undecided", reason=reason, settings=advise(job, probe).settings)
     choice, factor = choice_of(saving), f"an equally precise gradient is {format_saving(saving)} times as cheap"
     reason = {
         "weighted": f"use the fitted baseline, with which {factor} as with groups",
@@ -54,7 +54,7 @@ def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
     }[choice]
     if choice == "weighted" and probe.accepted and probe.accepted.tokens.median > SHORT_RESPONSE_TOKENS:
         reason += ". We have not trained with such long responses, so confirm that in a short run with each baseline"
-    return Verdict(baseline=choice, reason=reason, settings=_settings(job, probe, choice))
+    return Conclusion(baseline=choice, reason=reason, settings=_settings(job, probe, choice))
 
 
 def _settings(job: GVMTrainingJob, probe: Probe, choice: Choice) -> dict[str, Fields]:

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 from generated_logs import WRITERS, drawn, question, write_gvm, write_table, write_trl, write_verl
 
-from gvm_tasks.rollout_logs import Acceptance, RolloutLog, key_of, log, reading
+from gvm_tasks.rollout_logs import LoggedAcceptance, RolloutLog, key_of, log, reading
 
 ACCEPTED = drawn(np.linspace(0, 1, 5), 11)
 HEADER = "prompt,visit,samples,accepted\n"
@@ -29,7 +29,7 @@ def histories(rollout_log: RolloutLog) -> list[list[int]]:
 def test_every_kind_is_recognised_and_gives_the_counts_in_the_order_of_their_steps(tmp_path: Path, kind: str) -> None:
     shown: list[tuple[int, int]] = []
     rollout_log = read_log(
-        WRITERS[kind](tmp_path / "log", ACCEPTED), Acceptance(), on_progress=lambda *at: shown.append(at)
+        WRITERS[kind](tmp_path / "log", ACCEPTED), LoggedAcceptance(), on_progress=lambda *at: shown.append(at)
     )
     assert (rollout_log.kind, rollout_log.visits["samples"].sum(), rollout_log.warnings) == (kind, 5 * 11 * 8, ())
     assert histories(rollout_log) == sorted(ACCEPTED.tolist())
@@ -41,8 +41,8 @@ def test_compressed_and_concatenated_logs_give_the_same_histories(tmp_path: Path
     folder = write_verl(tmp_path / "log", ACCEPTED)
     (tmp_path / "all").write_bytes(gzip.compress(b"".join(map(Path.read_bytes, folder.iterdir()))))
     (folder / "3.jsonl.gz").write_bytes(gzip.compress((folder / "3.jsonl").read_bytes()))
-    assert histories(read_log(tmp_path / "all", Acceptance())) == sorted(ACCEPTED.tolist())
-    assert histories(read_log(folder, Acceptance())) == sorted(ACCEPTED.tolist())
+    assert histories(read_log(tmp_path / "all", LoggedAcceptance())) == sorted(ACCEPTED.tolist())
+    assert histories(read_log(folder, LoggedAcceptance())) == sorted(ACCEPTED.tolist())
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_compressed_and_concatenated_logs_give_the_same_histories(tmp_path: Path
     ],
 )
 def test_what_counts_as_accepted_is_stated(tmp_path: Path, write: Any, rewards: Any, note: str) -> None:
-    rollout_log = read_log(write(tmp_path / "log", ACCEPTED, rewards), Acceptance())
+    rollout_log = read_log(write(tmp_path / "log", ACCEPTED, rewards), LoggedAcceptance())
     assert histories(rollout_log) == sorted(ACCEPTED.tolist())
     assert note in rollout_log.notes[0]
 
@@ -66,7 +66,7 @@ def test_what_counts_as_accepted_is_stated(tmp_path: Path, write: Any, rewards: 
 def test_partial_credit_and_missing_rewards_get_warnings(tmp_path: Path) -> None:
     rows = [{"input": "a", "output": "", "score": score} for score in (0, 0.1, 1, 1, float("nan"), None)]
     (tmp_path / "7.jsonl").write_text("\n".join(map(json.dumps, rows)))
-    rollout_log = read_log(tmp_path, Acceptance())
+    rollout_log = read_log(tmp_path, LoggedAcceptance())
     assert rollout_log.visits[["step", "samples", "accepted"]].tolist() == [(7, 4, 2)]
     assert "values 0, 0.1, 1" in rollout_log.warnings[0]
     assert rollout_log.warnings[1].endswith("left out: 2")
@@ -75,17 +75,17 @@ def test_partial_credit_and_missing_rewards_get_warnings(tmp_path: Path) -> None
 def test_rewards_that_leave_acceptance_open_are_refused(tmp_path: Path) -> None:
     folder = write_trl(tmp_path / "trl", ACCEPTED, lambda a: {"first": 1.0, "second": float(a)})
     with pytest.raises(ValueError, match="has the rewards first, second"):
-        read_log(folder, Acceptance())
+        read_log(folder, LoggedAcceptance())
     with pytest.raises(ValueError, match="every response would count as accepted"):
-        read_log(folder, Acceptance(names=("first",)))
-    assert histories(read_log(folder, Acceptance(names=("second",)))) == sorted(ACCEPTED.tolist())
+        read_log(folder, LoggedAcceptance(names=("first",)))
+    assert histories(read_log(folder, LoggedAcceptance(names=("second",)))) == sorted(ACCEPTED.tolist())
 
 
 def test_a_batch_that_trl_logs_again_counts_once(tmp_path: Path) -> None:
     folder = write_trl(tmp_path, ACCEPTED) / "completions"
     table = pq.read_table(folder / "completions_00011.parquet")
     pq.write_table(table.set_column(0, "step", [[12] * len(table)]), folder / "completions_00012.parquet")
-    assert histories(read_log(folder, Acceptance())) == sorted(ACCEPTED.tolist())
+    assert histories(read_log(folder, LoggedAcceptance())) == sorted(ACCEPTED.tolist())
 
 
 def test_trls_prompts_of_mixed_types_are_text(tmp_path: Path) -> None:
@@ -94,7 +94,7 @@ def test_trls_prompts_of_mixed_types_are_text(tmp_path: Path) -> None:
         return [{"role": "user", "content": parts if prompt % 2 else question(prompt)}]
 
     texts: dict[int, str] = {}
-    read_log(write_trl(tmp_path, ACCEPTED, prompt_of=prompt_of), Acceptance(), on_prompt=texts.__setitem__)
+    read_log(write_trl(tmp_path, ACCEPTED, prompt_of=prompt_of), LoggedAcceptance(), on_prompt=texts.__setitem__)
     assert sorted(texts.values()) == [f"user\n{question(prompt)}" for prompt in range(5)]
 
 
@@ -103,7 +103,7 @@ def test_a_run_without_some_samples_gives_its_first_rounds(tmp_path: Path) -> No
     plan = {"prompt_ids": ["9", "10"], "first_judged": [4, 0], "first_accepted": [3, 0]}
     for iteration, content in {1: plan, 2: plan, 3: {"prompt_ids": ["9"]}}.items():
         (tmp_path / "plans" / f"{iteration:06}.json").write_text(json.dumps(content))
-    rollout_log = read_log(tmp_path, Acceptance())
+    rollout_log = read_log(tmp_path, LoggedAcceptance())
     assert rollout_log.visits[rollout_log.visits["key"] == key_of("9")][["step", "samples", "accepted"]].tolist() == [
         (2, 4, 3)
     ]
@@ -120,14 +120,14 @@ def test_a_run_without_some_samples_gives_its_first_rounds(tmp_path: Path) -> No
 )
 def test_csv_saved_by_a_spreadsheet_is_read(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "log.csv").write_bytes(content)
-    rollout_log = read_log(tmp_path / "log.csv", Acceptance())
+    rollout_log = read_log(tmp_path / "log.csv", LoggedAcceptance())
     assert (rollout_log.keys.tolist(), histories(rollout_log)) == ([key_of("a")], [[3, 5]])
 
 
 def test_equivalent_spellings_of_ids_and_counts_are_normalised(tmp_path: Path) -> None:
     rows = "7,0,8,1\n7.0,1.0E+01,8,2\nCaf\xe9 a,0,8,3\nCafe\u0301\xa0a,1,8,4\n"
     (tmp_path / "log.csv").write_text(HEADER + rows, encoding="utf-8")
-    assert histories(read_log(tmp_path / "log.csv", Acceptance())) == [[1, 2], [3, 4]]
+    assert histories(read_log(tmp_path / "log.csv", LoggedAcceptance())) == [[1, 2], [3, 4]]
 
 
 @pytest.mark.parametrize(
@@ -154,14 +154,14 @@ def test_equivalent_spellings_of_ids_and_counts_are_normalised(tmp_path: Path) -
 def test_a_damaged_or_foreign_file_is_named_with_its_line(tmp_path: Path, content: bytes, message: str) -> None:
     (tmp_path / "log").write_bytes(content)
     with pytest.raises(ValueError, match=f"^{tmp_path / 'log'}: {message}"):
-        read_log(tmp_path / "log", Acceptance())
+        read_log(tmp_path / "log", LoggedAcceptance())
 
 
 def test_a_folder_with_two_kinds_is_refused(tmp_path: Path) -> None:
     folder = write_verl(tmp_path / "log", ACCEPTED)
     shutil.move(write_table(tmp_path / "table", ACCEPTED), folder / "12.csv")
     with pytest.raises(ValueError, match=r"12\.csv: line 2: is in the format of table"):
-        read_log(folder, Acceptance())
+        read_log(folder, LoggedAcceptance())
 
 
 @pytest.fixture
@@ -172,7 +172,7 @@ def little_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_the_latest_visits_are_kept_of_every_prompt(tmp_path: Path, little_memory: None) -> None:
     accepted = drawn(np.full(300, 0.5), 10)
-    rollout_log = read_log(write_table(tmp_path / "log", accepted), Acceptance(), latest=9)
+    rollout_log = read_log(write_table(tmp_path / "log", accepted), LoggedAcceptance(), latest=9)
     assert histories(rollout_log) == sorted(accepted[:, -2:].tolist())
 
 
@@ -196,8 +196,8 @@ def dump(folder: Path, change: Callable[[dict[str, Any], float], dict[str, Any]]
     ],
 )
 def test_a_log_that_contradicts_itself_gets_a_warning(tmp_path, change, warning, has_true_counts) -> None:
-    plain = read_log(dump(tmp_path, lambda *_: {}), Acceptance())
-    changed = read_log(dump(tmp_path, change), Acceptance())
+    plain = read_log(dump(tmp_path, lambda *_: {}), LoggedAcceptance())
+    changed = read_log(dump(tmp_path, change), LoggedAcceptance())
 
     assert plain.warnings == ()
     assert [warning in each for each in changed.warnings] == [True]
@@ -206,7 +206,9 @@ def test_a_log_that_contradicts_itself_gets_a_warning(tmp_path, change, warning,
 
 def test_a_name_that_only_resembles_correctness_is_not_trusted(tmp_path) -> None:
     def read(name: str) -> RolloutLog:
-        return read_log(write_trl(tmp_path / name, ACCEPTED, lambda a: {"answer_reward": a, name: a}), Acceptance())
+        return read_log(
+            write_trl(tmp_path / name, ACCEPTED, lambda a: {"answer_reward": a, name: a}), LoggedAcceptance()
+        )
 
     for name in ("incorrect_language", "not_verified", "inexact"):
         with pytest.raises(ValueError, match="it is not clear which"):

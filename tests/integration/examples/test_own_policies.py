@@ -171,18 +171,6 @@ def test_a_policy_is_refused_for_algorithms_that_it_is_not_made_for(install: Ins
         rules_by(tmp_path, AllocationSpec(policy="own"), "rloo")
 
 
-IN_ROUNDS = "return Decision(first_rounds=np.full(10, 2), limits=np.full((10, 1), 4), looks=(4,))"
-
-
-@pytest.mark.parametrize(
-    "source", [OWN.format(body=IN_ROUNDS), OWN.format(body="raise AssertionError") + "    is_settled = False"]
-)
-def test_a_policy_that_samples_in_rounds_gets_one_error(install: Install, tmp_path: Path, source: str) -> None:
-    install("own", source, {"own": "own:Own"})
-    with pytest.raises(InvalidInputError, match=r"policy own samples in rounds, .* return Decision.settled\(sizes\)"):
-        rules_by(tmp_path, AllocationSpec(policy="own"))
-
-
 def test_a_policy_gets_back_its_own_memory_only(install: Install) -> None:
     body = "return Decision.settled(np.full(block.num_prompts, 2), memory=(*block.memory, 1.0))"
     install("own", OWN.format(body=body), {"own": "own:Own"})
@@ -333,15 +321,14 @@ def test_invalid_decision_names_the_policy_and_prompt(fields: dict[str, object],
 
 
 def test_valid_decision_is_accepted() -> None:
-    assert decided(limits=np.ones((3, 2), dtype=int), looks=(2, 4)).first_rounds.tolist() == [1, 1, 1]
+    assert decided().first_rounds.tolist() == [1, 1, 1]
     some = np.array([1, 2, 0])
     assert decided(family_of_it="rloo", first_rounds=some).first_rounds.tolist() == [1, 2, 0]
 
 
 def test_numpy_scalars_are_accepted_in_a_decision(install: Install, tmp_path: Path) -> None:
     body = (
-        "return Decision(first_rounds=np.full(block.num_prompts, 2, np.int32), limits=np.zeros((block.num_prompts, 1), "
-        "np.int16), looks=(np.int64(2),), memory=(np.int64(3),), "
+        "return Decision(first_rounds=np.full(block.num_prompts, 2, np.int32), memory=(np.int64(3),), "
         "is_explored=np.ones(block.num_prompts, bool))"
     )
     install("own", OWN.format(body=body), {"own": "own:Own"})

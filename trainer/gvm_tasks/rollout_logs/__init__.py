@@ -7,6 +7,6 @@
 
 from gvm_tasks.rollout_logs.log import RolloutLog, key_of
 from gvm_tasks.rollout_logs.reading import read_log
-from gvm_tasks.rollout_logs.responses import Acceptance
+from gvm_tasks.rollout_logs.responses import LoggedAcceptance
 
-__all__ = ["Acceptance", "RolloutLog", "key_of", "read_log"]
+__all__ = ["LoggedAcceptance", "RolloutLog", "key_of", "read_log"]

@@ -11,7 +11,7 @@ from gvm_tasks.prompts.cells import Row
 from gvm_tasks.rollout_logs import gvm_run, table
 from gvm_tasks.rollout_logs.log import Kind, RolloutLog, Tally
 from gvm_tasks.rollout_logs.records import FORMS, TABLE_COLUMNS, Records
-from gvm_tasks.rollout_logs.responses import TRL_COLUMNS, VERL_COLUMNS, Acceptance, ResponseReader
+from gvm_tasks.rollout_logs.responses import TRL_COLUMNS, VERL_COLUMNS, LoggedAcceptance, ResponseReader
 
 _KINDS: dict[Kind, frozenset[str]] = {
     "gvm": gvm_run.COLUMNS,
@@ -25,7 +25,7 @@ _STEP_FILE = re.compile(r"(completions_)?[0-9]+\..*")
 
 def read_log(
     path: Path,
-    acceptance: Acceptance,
+    acceptance: LoggedAcceptance,
     *,
     latest: int,
     on_prompt: Callable[[int, str], None] | None = None,
@@ -95,7 +95,7 @@ def _numeric_sort_key(path: Path) -> list[str]:
 class _Reader:
     """Reads files that must all be of the same kind as the first."""
 
-    def __init__(self, tally: Tally, acceptance: Acceptance) -> None:
+    def __init__(self, tally: Tally, acceptance: LoggedAcceptance) -> None:
         self._tally, self._acceptance = tally, acceptance
         self._table: table.TableReader | None = None
         self.responses: ResponseReader | None = None

@@ -47,7 +47,7 @@ class _Response(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Acceptance:
+class LoggedAcceptance:
     """What makes a logged response accepted: a reward of at least `threshold`, or the higher of only two values."""
 
     column: str | None = None
@@ -68,7 +68,7 @@ class Acceptance:
 class ResponseReader:
     """Adds responses to a tally. Those with the same text, answer and step are a visit, in any order."""
 
-    def __init__(self, tally: Tally, kind: Literal["verl", "TRL"], first: Row, acceptance: Acceptance) -> None:
+    def __init__(self, tally: Tally, kind: Literal["verl", "TRL"], first: Row, acceptance: LoggedAcceptance) -> None:
         self._tally, self._kind, self._acceptance = tally, kind, acceptance
         self._prompt, self._response = ("input", "output") if kind == "verl" else ("prompt", "completion")
         self._column = _reward_column(kind, first, acceptance)
@@ -92,7 +92,7 @@ class ResponseReader:
             self._tally.add(key, step, 1, is_accepted, prompt)
             self._checks.add(key, step, is_accepted, trained)
 
-    def correction(self) -> tuple[Acceptance, str] | None:
+    def correction(self) -> tuple[LoggedAcceptance, str] | None:
         """How to read the log again if it contradicts a default, and a warning that says so."""
         acceptance = self._acceptance
         if len(self._values) == 2 and not self._threshold_separates and acceptance.threshold != self._highest:
@@ -199,7 +199,7 @@ class ResponseReader:
         yield from held
 
 
-def _reward_column(kind: str, first: Row, acceptance: Acceptance) -> str:
+def _reward_column(kind: str, first: Row, acceptance: LoggedAcceptance) -> str:
     if acceptance.column is not None:
         return acceptance.column
     non_rewards = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}

@@ -13,7 +13,7 @@ from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.rate_cells import as_results
-from gvm_tasks.rollout_logs import Acceptance, key_of, read_log
+from gvm_tasks.rollout_logs import LoggedAcceptance, key_of, read_log
 from gvm_tasks.rollout_logs.matching import LogMatcher
 
 FIELD = "spec.allocation.knownRates"
@@ -91,7 +91,7 @@ def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[str]:
     if (rates_spec := spec.allocation.known_rates) is None or rates_spec.path is None:
         return []
     try:
-        path, acceptance = Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward)
+        path, acceptance = Path(rates_spec.path).expanduser(), LoggedAcceptance.of(spec.reward)
         log = read_log(path, acceptance, latest=rates_spec.samples, on_progress=on_progress)
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{FIELD}.path") from error
@@ -137,7 +137,7 @@ def _results_from_log(spec: JobSpec, sets: Sequence[Problems], on_progress: Prog
     rates_spec, matcher = spec.allocation.known_rates, LogMatcher(sets)
     assert rates_spec is not None
     assert rates_spec.path is not None
-    path, acceptance = Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward)
+    path, acceptance = Path(rates_spec.path).expanduser(), LoggedAcceptance.of(spec.reward)
     log = read_log(path, acceptance, latest=rates_spec.samples, on_prompt=matcher.add, on_progress=on_progress)
     results = _look_up(log.keys, log.results, matcher.keys(log))
     used = f"each one's latest visits until they have {rates_spec.samples} results"

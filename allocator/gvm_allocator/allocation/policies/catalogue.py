@@ -10,7 +10,6 @@ from contextlib import redirect_stdout
 from importlib.metadata import EntryPoint, entry_points
 
 from gvm_allocator.allocation.interface import Policy
-from gvm_allocator.allocation.policies.checking import samples_in_rounds
 from gvm_allocator.allocation.policies.uniform import Uniform
 from gvm_allocator.allocation.select.policy import GvmAuto
 from gvm_api.migrations.table import RETIRED_POLICIES
@@ -105,8 +104,6 @@ def _load_policy(point: EntryPoint) -> Policy:
         raise ValueError(f"{where} calls itself {policy_class.name!r}; give class and entry point the same name")
     if not policy_class.families or set(policy_class.families) - {"raft", "rloo"}:
         raise ValueError(f"{where} has families {policy_class.families!r}; give ('raft',), ('rloo',) or both")
-    if not policy_class.is_settled:
-        raise ValueError(samples_in_rounds(point.name))
     try:
         return policy_class()
     except (Exception, SystemExit) as error:

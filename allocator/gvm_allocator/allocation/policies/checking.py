@@ -43,20 +43,10 @@ def decide(policy: Policy, block: Block, *, longest_seconds: float = _LONGEST_SE
     if not isinstance(decision, Decision):
         raise ValueError(f"{decided} {quoted(decision, 80)}; return a Decision")
     _check_sizes(decided, block, decision.first_rounds)
-    if decision.limits is not None and _goes_on(decision.first_rounds, decision.limits):
-        raise ValueError(samples_in_rounds(policy.name))
     if policy.name not in BUILT_IN:
         _check_groups(decided, block, decision.first_rounds)
     _check_remarks(decided, block, decision)
     return decision
-
-
-def samples_in_rounds(name: str) -> str:
-    """The message for a policy that lets a prompt's results decide whether it gets further samples."""
-    return (
-        f"policy {name} samples in rounds, but a prompt's number of samples must be fixed beforehand; let decide "
-        "return Decision.settled(sizes), and set is_settled = True"
-    )
 
 
 def budget_warning(policy: Policy, block: Block, decision: Decision) -> str:
@@ -102,11 +92,6 @@ def _check_sizes(decided: str, block: Block, sizes: npt.NDArray[Any]) -> None:
             f"{decided} on {sizes.sum()} samples where the block's budget is {block.asked:.0f}; let it decide on no "
             f"more than {most:.0f}"
         )
-
-
-def _goes_on(sizes: IntArray, limits: IntArray) -> bool:
-    """Whether a sampled prompt has a limit above its size. `limits` has a row for each prompt."""
-    return any(size and np.max(row, initial=0) > size for size, row in zip(sizes, limits, strict=False))
 
 
 def _check_groups(decided: str, block: Block, sizes: IntArray) -> None:

@@ -14,7 +14,7 @@ JOB, ALLOCATION = "/v1/jobs/sums", {"allocation": {"policy": "gvm_auto"}}
 def group_sizes(app, key, **fields):
     asked = {"iteration": 1, "policyVersion": 0, "key": key, "promptIds": list("abcdefgh"), "budget": 8, "seed": 1}
     rules = Rules.model_validate(request(app, "POST", f"{JOB}/rules", json=asked | fields).json())
-    return {rules.rule(at).next_round(0, 0) for at in range(8)} - {0}
+    return set(rules.first_rounds[:8]) - {0}
 
 
 def test_the_family_survives_a_restart_a_new_registration_and_a_snapshot(tmp_path):

@@ -18,7 +18,7 @@ from gvm_cli.doctor import STEPS
 from gvm_cli.main import app
 from gvm_cli.probe.advice import Advice, advise, changed_manifest
 from gvm_cli.probe.command import print_probe
-from gvm_cli.probe.verdict import Verdict, verdict_on
+from gvm_cli.probe.verdict import Conclusion, verdict_on
 from gvm_cli.trials.running import trial_job
 
 
@@ -62,7 +62,7 @@ def ending_with(message):
     return f"import os; open(os.environ['GVM_TERMINATION_LOG'], 'w').write({message!r}); exit(1)"
 
 
-UNDECIDED = Verdict(baseline="undecided", reason="too close to call", settings={})
+UNDECIDED = Conclusion(baseline="undecided", reason="too close to call", settings={})
 
 
 def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():

@@ -65,15 +65,6 @@ def test_rules_are_deterministic_for_a_given_seed() -> None:
     assert rules_after(Posterior()).first_rounds != rules_after(Posterior(), seed=4).first_rounds
 
 
-def test_rule_returns_the_stopping_rule_of_a_single_prompt() -> None:
-    rules = rules_after(Posterior())
-    at = next(i for i, first in enumerate(rules.first_rounds) if first)
-    assert rules.rule(at).next_round(0, 0) == 1
-    assert rules.rule(at).next_round(1, 0) == rules.rule(at).next_round(1, 1) == 0
-    left_out = rules.first_rounds.index(0)
-    assert rules.rule(left_out).next_round(0, 0) == 0
-
-
 def test_uniform_gives_every_prompt_the_same_whatever_its_verdicts() -> None:
     rules = rules_after(Posterior(), AllocationSpec(policy="uniform", samples_per_prompt=4), budget=1600.0)
     assert set(rules.first_rounds) == {4}
@@ -99,12 +90,9 @@ def test_a_run_of_blocks_spends_its_budget_to_a_percent(seed: int) -> None:
         chosen = tuple(ids[i] for i in block)
         rules = make_rules(SPEC, posterior, totals, request(iteration=iteration, prompt_ids=chosen, budget=400.0))
         outcomes = {}
-        for at, i in enumerate(block):
-            rule, n, k = rules.rule(at), 0, 0
-            while more := rule.next_round(n, k):
-                n, k = n + more, k + generator.binomial(more, rates[i])
+        for i, n in zip(block, rules.first_rounds, strict=True):
             if n:
-                outcomes[ids[i]] = (n, int(k))
+                outcomes[ids[i]] = (n, int(generator.binomial(n, rates[i])))
         posterior.observe(seen(outcomes, version=iteration), SPEC)
         spent = sum(n for n, _ in outcomes.values())
         assert spent <= 1.5 * 400 + 1
@@ -215,10 +203,8 @@ def test_prompts_that_cannot_be_judged_soon_get_few_samples() -> None:
         rules = make_rules(spec, posterior, NOTHING, request(200, budget=400.0, iteration=iteration))
         outcomes, num_unjudged = [], 0
         for at, name in enumerate(rules.prompt_ids):
-            rule, n, k = rules.rule(at), 0, 0
-            while more := rule.next_round(n, k):
-                n, k = n + more, k + (0 if at < 20 else generator.binomial(more, rates[at]))
-            if n:
+            if n := rules.first_rounds[at]:
+                k = 0 if at < 20 else generator.binomial(n, rates[at])
                 unjudged = n if at < 20 else 0
                 num_unjudged += unjudged
                 outcomes.append(
