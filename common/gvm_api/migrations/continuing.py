@@ -4,18 +4,13 @@ import copy
 from collections.abc import Iterator
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecProblem
-from gvm_api.migrations import first_release, new_jobs, staleness, table
+from gvm_api.errors import SpecProblem
+from gvm_api.migrations import first_release, staleness, table
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.migrations.new_jobs import without_retired
 from gvm_api.migrations.retired import Spec, found_at
 from gvm_api.paths import value_at, with_value
 from gvm_api.spec import GVMTrainingJob
-
-
-def outdated(spec: Any) -> list[SpecError]:
-    """The error that a new job gets for each setting that `continuing` would convert."""
-    return [*new_jobs.refusals(spec), *first_release.refusals(spec)]
 
 
 def continuing(manifest: dict[str, Any], started: GVMTrainingJob | None) -> dict[str, Any]:

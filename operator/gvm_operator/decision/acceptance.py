@@ -16,6 +16,7 @@ from gvm_api.job_file import changes, resolution
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
+from gvm_api.migrations.accepted import converted, converted_fields
 from gvm_api.migrations.continuing import successions
 from gvm_api.paths import with_value
 from gvm_api.spec import OPERATOR, GVMTrainingJob
@@ -25,7 +26,7 @@ from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import unknown_keys
-from gvm_operator.decision import claim_record, conversions, dropped_keys, kept_claim
+from gvm_operator.decision import claim_record, dropped_keys, kept_claim
 from gvm_operator.decision.observed import Manifest, Observed
 
 VALID = "the spec is valid"
@@ -64,7 +65,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        wanted = _validated(conversions.converted(observed, manifest, started), started)
+        wanted = _validated(converted(manifest, fields_to_convert(observed), started), started)
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -91,6 +92,12 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         job = with_value(job, "spec.storage.claimRetentionPolicy", retention)
     refusal = _misfit(job, wanted, None) if started is None else _refusal_of_changes(observed, job, started)
     return refusal or _accept_with_warnings(observed, job, manifest, written=wanted)
+
+
+def fields_to_convert(observed: Observed) -> tuple[str, ...]:
+    """The job's `status.convertedFields`."""
+    config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
+    return converted_fields(observed.job, observed.status, has_job_file=config is not None)
 
 
 def _refusal_of_changes(observed: Observed, job: GVMTrainingJob, started: GVMTrainingJob) -> Acceptance | None:

@@ -14,7 +14,6 @@ from gvm_operator.children.placement import claims_by_role
 from gvm_operator.decision import (
     adoption,
     claim_record,
-    conversions,
     ending,
     job_defaults,
     job_status,
@@ -31,6 +30,7 @@ from gvm_operator.decision.acceptance import (
     OPERATOR_NAMESPACE,
     Acceptance,
     accept,
+    fields_to_convert,
     with_placement_warnings,
 )
 from gvm_operator.decision.configuration import Operator
@@ -68,10 +68,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     status = with_health(observed, decision.status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = job_status.with_images(status, job, operator.images)
-    remembered = {
-        "claim_retention": retention.in_effect(observed),
-        "converted_fields": conversions.converted_fields(observed),
-    }
+    remembered = {"claim_retention": retention.in_effect(observed), "converted_fields": fields_to_convert(observed)}
     status = status.model_copy(update=remembered)
     retaining = retention.owner_update(observed, job, operator)
     retaining += claim_record.update(observed, job) if job is not None else []
