@@ -19,7 +19,7 @@ from gvm_api.spec import API_VERSION, KIND
 from gvm_operator.children.labels import JOB_LABEL
 from gvm_operator.clients.connection import Connection
 from gvm_operator.clients.kubeconfig import current_context, service_account
-from gvm_operator.clients.login import PluginError
+from gvm_operator.clients.plugin import PluginError
 
 logger = logging.getLogger(__name__)
 

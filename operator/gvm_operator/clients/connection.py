@@ -10,7 +10,8 @@ from kubernetes import client
 from kubernetes.client.rest import RESTClientObject, RESTResponse
 
 from gvm_operator.clients.kubeconfig import Context, as_invalid
-from gvm_operator.clients.login import Login, PluginError, log_in
+from gvm_operator.clients.login import Login, log_in
+from gvm_operator.clients.plugin import PluginError
 
 logger = logging.getLogger(__name__)
 

@@ -8,7 +8,6 @@ import ipaddress
 import ssl
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote, urlsplit
 from urllib.request import getproxies
@@ -16,19 +15,14 @@ from urllib.request import getproxies
 import urllib3
 from kubernetes import client, config
 from kubernetes.client.rest import should_bypass_proxies
-from kubernetes.config.exec_provider import ExecProvider
 from kubernetes.config.kube_config import KubeConfigLoader
 
-from gvm_api.load import one_line
 from gvm_operator.clients.kubeconfig import Context, Entries, as_invalid
+from gvm_operator.clients.plugin import ask_plugin
 
 _STORED = ("token", "tokenFile", "username", "client-certificate", "client-certificate-data")
 """With any of these, kubectl does not run the user's plug-in."""
 _MARGIN = timedelta(seconds=10)
-
-
-class PluginError(OSError):
-    """A credential plug-in failed, as it does while the network is down."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,12 +73,9 @@ def log_in(context: Context) -> Login:
     entries = context.read()
     with as_invalid(context.files):
         user = entries.user.value
+        expiry = _add_credentials(entries) if user.get("exec") and not any(map(user.get, _STORED)) else None
         # Left in place, the client would run the plug-in itself, and go on without credentials if it fails.
-        plugin = user.get("exec") and ExecProvider(
-            entries.user["exec"], Path(entries.user.path).parent, entries.cluster
-        )
-        user.pop("exec", None)
-        expiry = _add_credentials(entries, plugin) if plugin and not any(map(user.get, _STORED)) else None
+        plugin = user.pop("exec", None)
         save = None if plugin else entries.merged.save_changes  # an auth-provider stores its new tokens
         loader = KubeConfigLoader(entries.merged.config, context.name, config_base_path=None, config_persister=save)
         loader.load_and_set(configuration)
@@ -92,22 +83,14 @@ def log_in(context: Context) -> Login:
         return Login(configuration, _impersonation(user), expiry)
 
 
-def _add_credentials(entries: Entries, plugin: ExecProvider) -> datetime | None:
+def _add_credentials(entries: Entries) -> datetime | None:
     """Run the plug-in, and treat its answer as if the user's entry had it. Returns when it expires."""
-    user, command = entries.user.value, plugin.args[0]
-    try:
-        status = plugin.run()
-    except FileNotFoundError as error:
-        raise ValueError(f"its credential plug-in {command} was not found; install it") from error
-    except config.ConfigException as error:
-        raise PluginError(one_line(f"the credential plug-in {command} failed ({error})", 500)) from error
+    user, status = entries.user.value, ask_plugin(entries)
     if token := status.get("token"):
         user["token"] = token
     if certificate := status.get("clientCertificateData"):
         user["client-certificate-data"] = base64.b64encode(certificate.encode()).decode()
         user["client-key-data"] = base64.b64encode(status["clientKeyData"].encode()).decode()
-    if not (token or certificate):
-        raise PluginError(f"the credential plug-in {command} gave neither a token nor a certificate")
     expiry = status.get("expirationTimestamp")
     return datetime.fromisoformat(expiry).astimezone(UTC) if expiry else None
 

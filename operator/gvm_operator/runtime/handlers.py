@@ -16,7 +16,8 @@ from gvm_operator.children.labels import JOB_LABEL
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES
 from gvm_operator.clients.connection import Connection
-from gvm_operator.clients.login import Login, PluginError
+from gvm_operator.clients.login import Login
+from gvm_operator.clients.plugin import PluginError
 from gvm_operator.decision.observed import Manifest
 from gvm_operator.runtime.controller import Controller
 
@@ -67,7 +68,7 @@ def registry(
             proxy_url=configuration.proxy,
             certificate_path=configuration.cert_file,
             headers=watching_with.headers(),
-            ssl_context=watching_with.ssl_context(),
+            ssl_context=_expecting(configuration.tls_server_name, watching_with.ssl_context()),
         )
 
     @kopf.on.startup(registry=handlers)
@@ -91,6 +92,18 @@ def registry(
         has_label = {JOB_LABEL: kopf.PRESENT}
         kopf.on.event(*RESOURCES[kind], labels=has_label, registry=handlers, id=kind)(_event_handler(controller, kind))
     return handlers
+
+
+def _expecting(host: str | None, context: ssl.SSLContext) -> ssl.SSLContext:
+    """The context for a kubeconfig's `tls-server-name`, if it has one. kopf cannot pass that name to aiohttp."""
+    if host:
+        wrap = context.wrap_bio
+
+        def wrap_bio(*buffers: Any, **options: Any) -> ssl.SSLObject:
+            return wrap(*buffers, **options | {"server_hostname": host})
+
+        context.wrap_bio = wrap_bio  # type: ignore[method-assign]
+    return context
 
 
 def _event_handler(controller: Controller, kind: str) -> Callable[..., Any]:

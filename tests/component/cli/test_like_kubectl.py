@@ -2,7 +2,7 @@
 
 context       several files · empty ones · a change in mid-command · a job of the Python client
 certificates  a CA without keyUsage · another CA · another host · tls-server-name
-user          impersonation · a token file · a plug-in that is kept, expires, is refused, fails or is missing
+user          impersonation · a token file · a plug-in that is kept, expires, is refused, fails, hangs or is missing
 proxies       SOCKS and HTTP, to a name that only they know
 """
 
@@ -264,7 +264,9 @@ def test_chain_and_host_name_are_verified_but_not_the_key_usage_of_the_ca(
 def test_the_kubeconfig_may_name_the_host_or_switch_the_check_off(cluster, kubeconfig):
     server = cluster("elsewhere")
     kubeconfig("a", server.entry | {"tls-server-name": HIDDEN})
-    assert like_kubectl(server, programs=REQUESTS) == (True, bearer("t"))
+    assert like_kubectl(server) == (True, bearer("t"))
+    kubeconfig("a", server.entry | {"tls-server-name": "other.invalid"})
+    assert like_kubectl(server) == (False, set())
     kubeconfig("a", {"server": server.entry["server"], "insecure-skip-tls-verify": True})
     assert like_kubectl(server, programs=(command,)) == (True, bearer("t"))
 
@@ -374,6 +376,39 @@ def test_the_operator_s_watches_wait_for_a_failed_plugin_and_renew_refused_crede
     assert login() == first, "or kopf would try refused credentials for ever"
     plugin.gives(token="second")
     assert login().as_http_headers() == (("Authorization", "Bearer second"),)
+
+
+@pytest.mark.parametrize(
+    ("script", "seconds", "fault"),
+    [
+        ("exec sleep 600", 0.1, "did not end within 0.1 s"),
+        ("echo Welcome", 300, "did not answer with JSON"),
+        ("echo []", 300, "gave neither a token nor a certificate"),
+        ("""echo '{"apiVersion": "v0", "status": {"token": "p"}}'""", 300, "gave neither a token nor a certificate"),
+    ],
+)
+def test_a_plugin_that_hangs_or_gives_nothing_is_an_outage(
+    cluster, kubeconfig, plugin, monkeypatch, script, seconds, fault
+):
+    monkeypatch.setattr("gvm_operator.clients.plugin.DEADLINE_SECONDS", seconds)
+    server = cluster()
+    kubeconfig("a", server.entry, {"exec": plugin.user["exec"] | {"args": ["-c", script]}})
+    assert ClusterJob.named("a").poll() is None
+    assert CliRunner().invoke(app, ["status"]).stderr.startswith(f"gvm: the credential plug-in sh {fault}")
+    assert server.callers == []
+
+
+def test_a_plugin_gets_its_variables_and_what_it_asks_of_the_cluster(cluster, kubeconfig, plugin, tmp_path):
+    server, extension = cluster(), {"name": "client.authentication.k8s.io/exec", "extension": {"audience": "x"}}
+    script = f'echo "$KUBERNETES_EXEC_INFO" > "$FILE"; cat {plugin.answer}'
+    more = {"args": ["-c", script], "provideClusterInfo": True, "env": [{"name": "FILE", "value": str(tmp_path / "f")}]}
+    kubeconfig("a", server.entry | {"extensions": [extension]}, {"exec": plugin.user["exec"] | more})
+    plugin.gives(token="p")
+    for program in (kubectl, command):
+        assert program()
+        told = json.loads((tmp_path / "f").read_text())["spec"]["cluster"]
+        assert (told["server"], told["config"]) == (server.entry["server"], {"audience": "x"})
+        (tmp_path / "f").unlink()
 
 
 def test_a_plugin_that_is_not_installed_is_invalid_input(cluster, kubeconfig, plugin):
