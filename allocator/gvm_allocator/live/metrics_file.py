@@ -1,19 +1,22 @@
 """Reads metrics.jsonl while a learner appends to it.
 
 A poll costs one stat if nothing changed, and otherwise reads only new lines. A resumed learner replaces the file by a
-shorter one, which is recognised by its inode or by the bytes before the last position.
+shorter one, which is recognised by its inode or by the bytes before the last position. Only an index of the lines stays
+in memory, because a run may have any number of them.
 """
 
-import json
 import os
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import batched, takewhile
 from pathlib import Path
+from typing import BinaryIO
 
 from gvm_api.iteration import IterationRecord, read_record
 from gvm_runs.figures.derived import Derived, derive
-from gvm_runs.figures.variance import RECENT_ITERATIONS
+from gvm_runs.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_ratio
 from gvm_runs.verdicts.relevant import relevant_records
 
 _PARSED_AT_ONCE = 200
@@ -22,17 +25,19 @@ _TAIL_BYTES = 256
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Line:
-    """One iteration, kept as text, which takes a fifth of the memory of the parsed line."""
+    """Where an iteration's record is, and what cannot be read from that record alone."""
 
     iteration: int
     is_evaluated: bool
-    text: str
-    """JSON without NaN."""
-    derived: Derived
+    start: int
+    """Bytes before it in the file."""
+    variance_ratios: tuple[float | None, ...]
+    """In the order of `VARIANCES`."""
 
-    def record(self) -> IterationRecord:
-        """The parsed line."""
-        return IterationRecord.model_validate_json(self.text)
+    def derived(self, record: IterationRecord) -> Derived:
+        """The figures that follow from its record."""
+        ratios = dict(zip(VARIANCES, self.variance_ratios, strict=True))
+        return derive([record]).model_copy(update={"variance_ratios": ratios})
 
 
 class MetricsFile:
@@ -71,20 +76,31 @@ class MetricsFile:
                 if seen[0] != self._seen[0] or not self._continues(file.fileno()):
                     self._forget()
                 file.seek(self._offset)
-                content = file.read()
+                self._add_lines(file)
         except FileNotFoundError:
             if self._seen[0]:
                 self._forget()
             return
         self._seen = seen
-        complete = content[: content.rfind(b"\n") + 1]
-        texts = complete.splitlines()
-        for start in range(0, len(texts), _PARSED_AT_ONCE):
-            for text in texts[start : start + _PARSED_AT_ONCE]:
+
+    def read(self, lines: Sequence[Line]) -> Iterator[tuple[Line, IterationRecord]]:
+        """These lines with their records. Any that a learner has taken back since `refresh` are left out."""
+        if not lines:
+            return
+        with suppress(FileNotFoundError), self._path.open("rb") as file:
+            for line in lines:
+                file.seek(line.start)
+                record = read_record(file.readline())
+                if record is not None and record.iteration == line.iteration:
+                    yield line, record
+
+    def _add_lines(self, file: BinaryIO) -> None:
+        for texts in batched(takewhile(lambda text: text.endswith(b"\n"), file), _PARSED_AT_ONCE, strict=False):
+            for text in texts:
                 self._add(text)
+                self._offset += len(text)
+                self._tail = (self._tail + text)[-_TAIL_BYTES:]
             self.relevant = relevant_records(self.relevant)
-        self._offset += len(complete)
-        self._tail = (self._tail + complete)[-_TAIL_BYTES:]
 
     def _continues(self, descriptor: int) -> bool:
         tail = os.pread(descriptor, len(self._tail), self._offset - len(self._tail))
@@ -104,23 +120,19 @@ class MetricsFile:
             return
         if self._lines and record.iteration <= self._lines[-1].iteration:
             self._lines = [line for line in self._lines if line.iteration < record.iteration]
-            self._recent = [line.record() for line in self._lines[-RECENT_ITERATIONS:]]
-            self.relevant = [line.record() for line in self._lines]
+            self.relevant = [earlier for _, earlier in self.read(self._lines)]
+            self._recent = self.relevant[-RECENT_ITERATIONS:]
             self.revision = secrets.token_hex(6)
         self._recent = [*self._recent, record][-RECENT_ITERATIONS:]
         self.relevant.append(record)
-        self._lines.append(_line(self._recent))
+        ratios = tuple(variance_ratio(self._recent, kind) for kind in VARIANCES)
+        self._lines.append(
+            Line(iteration=record.iteration, is_evaluated=bool(record.eval), start=self._offset, variance_ratios=ratios)
+        )
 
 
 def _identity(stat: os.stat_result) -> tuple[int, int, int]:
     return stat.st_ino, stat.st_mtime_ns, stat.st_size
-
-
-def _line(recent: Sequence[IterationRecord]) -> Line:
-    """The Line for the last of these records."""
-    record = recent[-1]
-    content = json.dumps(record.figures(), ensure_ascii=False, separators=(",", ":"))
-    return Line(iteration=record.iteration, is_evaluated=bool(record.eval), text=content, derived=derive(recent))
 
 
 def thin_out(lines: Sequence[Line], most: int) -> list[Line]:

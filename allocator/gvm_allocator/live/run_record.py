@@ -4,7 +4,6 @@ A poll without news costs a few stats. This never takes the lock of the allocato
 other versions may lack some of the files.
 """
 
-import json
 import threading
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
@@ -29,7 +28,7 @@ from gvm_runs.figures.evaluations import superseded
 from gvm_runs.figures.histogram import Bars
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.time_left import seconds_left
-from gvm_runs.figures.variance import RECENT_ITERATIONS, variance_verdict
+from gvm_runs.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_verdict
 from gvm_runs.rewind import due_rewind, run_arguments
 from gvm_runs.verdicts.judgement import findings
 
@@ -72,7 +71,7 @@ class RunRecord:
             return RunFacts()
         with self._lock:
             self._metrics.refresh()
-            considered = self._metrics.lines[-1].record().num_prompts if self._metrics.lines else None
+            considered = self._metrics.newest.num_prompts if self._metrics.newest else None
         spec = fitted(job.spec, considered or 0)
         algorithm, allocation = spec.algorithm, spec.allocation
         return RunFacts(
@@ -103,12 +102,13 @@ class RunRecord:
             first = 0 if is_whole else bisect_right(lines, after, key=lambda line: line.iteration)
             recent = max(first, len(lines) - RECENT_ITERATIONS)
             shown = [*thin_out(lines[first:recent], MOST_LINES - RECENT_ITERATIONS), *lines[recent:]]
-            ratio = lines[-1].derived.variance_ratios["realised"] if lines else None
+            figures = [(record.figures(), line.derived(record)) for line, record in self._metrics.read(shown)]
+            ratio = lines[-1].variance_ratios[VARIANCES.index("realised")] if lines else None
             decisions = (relevant[-1].decisions if relevant else None) or {}
             update = {
                 "phase": phase,
-                "lines": tuple(json.loads(line.text) for line in shown),
-                "derived": tuple(line.derived for line in shown),
+                "lines": tuple(line for line, _ in figures),
+                "derived": tuple(derived for _, derived in figures),
                 "is_whole": is_whole,
                 "revision": self._revision,
                 "num_recorded": len(lines),
@@ -179,9 +179,9 @@ class RunRecord:
         with self._lock:
             self._metrics.refresh()
             version, lines = self._evaluations_version(), [line for line in self._lines if line.is_evaluated]
-        if version is None:
+        records = [record for _, record in self._metrics.read(lines)]
+        if version is None or not records:
             return None
-        records = [line.record() for line in lines]
         names = {name for record in records for name in record.scores}
         view = EvaluationsView(
             sets={

@@ -73,6 +73,7 @@ TIMERS = {
     ),
     "records in memory": (
         "test_the_relevant_records_give_the_same_findings_as_all",
+        "test_following_a_run_keeps_only_an_index_of_its_records_in_memory",
         "test_long_records_are_thinned_and_keep_first_last_and_evaluated_lines",
     ),
     "baselines and replay": (

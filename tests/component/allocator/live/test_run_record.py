@@ -9,12 +9,14 @@ job        facts; no job file; another job's
 routes     whole and after · revision · 304 · gzip · 401, 404, 422 · old runs
 """
 
+import gc
 import gzip
 import itertools
 import json
 import logging
 import os
 import re
+import tracemalloc
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -23,7 +25,7 @@ import httpx2
 import pytest
 from app_requests import request
 from fastapi import FastAPI
-from live_run import poll
+from live_run import metrics_line, poll
 
 from gvm_allocator.app import create_app
 from gvm_allocator.live.metrics_file import Line, MetricsFile, evenly_spaced, thin_out
@@ -87,6 +89,10 @@ def iterations(file: MetricsFile) -> list[int]:
     return [line.iteration for line in file.lines]
 
 
+def figures(file: MetricsFile) -> list[dict[str, Any]]:
+    return [record.figures() for _, record in file.read(file.lines)]
+
+
 def test_lines_that_are_appended_are_read_and_the_revision_stays(run_dir: Path, file: MetricsFile) -> None:
     assert iterations(file) == []
     path = run_dir / "metrics.jsonl"
@@ -119,7 +125,7 @@ def test_non_finite_numbers_become_null(run_dir: Path, file: MetricsFile) -> Non
     text = '{"iteration": 3, "loss": NaN, "seconds": {"main": -Infinity, "plan": 1e999, "total": 1.5}, "new": [NaN]}'
     (run_dir / "metrics.jsonl").write_text(f"{text}\n")
     assert iterations(file) == [3]
-    assert json.loads(file.lines[0].text) == {
+    assert figures(file)[0] == {
         "iteration": 3,
         "loss": None,
         "seconds": {"main": None, "plan": None, "total": 1.5},
@@ -135,7 +141,7 @@ def test_a_repeated_iteration_counts_as_it_was_written_last(run_dir: Path, file:
     with path.open("a") as appended:
         appended.write(line(2, accept_rate=0.75))
     assert iterations(file) == [0, 1, 2]
-    assert json.loads(file.lines[2].text)["accept_rate"] == 0.75
+    assert figures(file)[2]["accept_rate"] == 0.75
     assert file.revision != revision
 
 
@@ -168,7 +174,7 @@ def test_other_lines_of_the_same_file_and_length_are_noticed(run_dir: Path, file
     with path.open("r+") as same:  # between two polls it was cut, and grew beyond where it had been
         same.write(line(0) + line(1, accept_rate=0.5) + line(2, accept_rate=0.5) + line(3))
     assert iterations(file) == [0, 1, 2, 3]
-    assert json.loads(file.lines[1].text)["accept_rate"] == 0.5
+    assert figures(file)[1]["accept_rate"] == 0.5
 
 
 def test_a_record_that_is_removed_is_forgotten(run_dir: Path, file: MetricsFile) -> None:
@@ -177,6 +183,31 @@ def test_a_record_that_is_removed_is_forgotten(run_dir: Path, file: MetricsFile)
     assert iterations(file) == [0, 1]
     path.unlink()
     assert iterations(file) == []
+
+
+@pytest.mark.parametrize("take_back", [truncate, replace_by_shorter, Path.unlink])
+def test_lines_that_are_taken_back_during_a_poll_are_left_out(run_dir, file, take_back) -> None:
+    path = run_dir / "metrics.jsonl"
+    path.write_text(lines(0, 1, 2, 3))
+    file.refresh()
+    take_back(path)
+    assert [each["iteration"] for each in figures(file)] == ([0, 1] if path.exists() else [])
+
+
+def test_following_a_run_keeps_only_an_index_of_its_records_in_memory(run_dir: Path, file: MetricsFile) -> None:
+    def memory_after(more: range) -> int:
+        with (run_dir / "metrics.jsonl").open("a") as appended:
+            appended.writelines(json.dumps(metrics_line(1) | {"iteration": i}) + "\n" for i in more)
+        file.refresh()
+        gc.collect()
+        return tracemalloc.get_traced_memory()[0]
+
+    tracemalloc.start()
+    try:
+        before, after = memory_after(range(1, 101)), memory_after(range(101, 601))
+    finally:
+        tracemalloc.stop()
+    assert (after - before) / 500 < 400, "a line has about 1,000 bytes"
 
 
 def test_a_poll_without_news_opens_no_file(run_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -198,7 +229,7 @@ def test_a_poll_without_news_opens_no_file(run_dir: Path, monkeypatch: pytest.Mo
 
 
 def test_long_records_are_thinned_and_keep_first_last_and_evaluated_lines() -> None:
-    many = [Line(iteration=i, is_evaluated=i % 100 == 0, text="", derived=None) for i in range(10_001)]
+    many = [Line(iteration=i, is_evaluated=i % 100 == 0, start=0, variance_ratios=()) for i in range(10_001)]
     kept = [line.iteration for line in thin_out(many, 2000)]
     assert len(kept) == 2000
     assert (kept[0], kept[-1]) == (0, 10_000)
@@ -215,7 +246,7 @@ def test_a_thinned_record_keeps_its_last_ten_iterations(run_dir: Path) -> None:
 
 
 def test_evaluated_lines_are_thinned_too_where_they_alone_are_too_many() -> None:
-    many = [Line(iteration=i, is_evaluated=True, text="", derived=None) for i in range(5000)]
+    many = [Line(iteration=i, is_evaluated=True, start=0, variance_ratios=()) for i in range(5000)]
     kept = [line.iteration for line in thin_out(many, 2000)]
     assert (len(kept), kept[0], kept[-1]) == (2000, 0, 4999)
 
@@ -341,7 +372,7 @@ def test_variance_ratio_excludes_rolled_back_iterations(run_dir: Path, file: Met
     text = "".join(line(i, realised_variance=variance, realised_variance_uniform=2.0) for i, variance in measured)
     (run_dir / "metrics.jsonl").write_text(text)
     assert iterations(file) == [1, 2]
-    assert [each.derived.variance_ratios["realised"] for each in file.lines] == [0.5, 1.5]
+    assert [line.derived(record).variance_ratios["realised"] for line, record in file.read(file.lines)] == [0.5, 1.5]
     assert poll(RunRecord(run_dir), after=2).variance_text.startswith("a loss: 50 % more")
 
 
