@@ -26,11 +26,13 @@ from harness import (
     condition,
     gvm,
     has_ended,
+    iteration,
     kubectl,
     run,
     short_example,
     status,
     step,
+    suspend,
     until,
     until_running,
     workloads,
@@ -56,7 +58,7 @@ def faults(report: Manifest, folder: Path) -> None:
         until_running()
         report["running_after_seconds"] = round(time.perf_counter() - created, 1)
     with step("look at it", report):
-        until(lambda: status().get("progress", {}).get("iteration", 0) >= 2, 300, "two iterations")
+        until(lambda: iteration() >= 2, 300, "two iterations")
         look_at_the_page()
         look_at_the_metrics()
     with step("a server that is lost is replaced", report):
@@ -165,9 +167,8 @@ def lose_the_server(report: Manifest) -> None:
 
 def pause_and_resume() -> None:
     """A suspended job has no pods, can be given more memory, and goes on where it was. Its earlier log is kept."""
-    iteration = status()["progress"]["iteration"]
-    kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", '{"spec": {"suspend": true}}')
-    until(lambda: status().get("phase") == "Suspended", 120, "the pause")
+    before = iteration()
+    suspend(120)
     until(lambda: not workloads("arithmetic", "pods"), 30, "the pods, whose processes have ended, to be removed")
     more = {"suspend": False, "learner": {"resources": {"limits": {"memory": "5Gi"}}}}
     kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", json.dumps({"spec": more}))
@@ -175,7 +176,7 @@ def pause_and_resume() -> None:
     assert "5Gi" in kubectl("get", "job", "arithmetic-learner-0", "-o", "yaml")
     log = kubectl("exec", "deployment/arithmetic-allocator", "--", "sh", "-c", "cat /gvm/run/arithmetic/logs/*.log")
     assert f"1/{ITERATIONS}" in log, log
-    assert status()["progress"]["iteration"] >= iteration, (iteration, status())
+    assert iteration() >= before, (before, status())
 
 
 def kill_the_learner(report: Manifest) -> None:

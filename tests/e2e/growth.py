@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 import numpy as np
+from numpy.typing import ArrayLike
 
 NUM_PARTS = 3
 FEWEST_VALUES = 3 * (NUM_PARTS + 1)
@@ -19,9 +20,22 @@ def levels(values: Sequence[float]) -> list[float]:
     """
     if len(values) < FEWEST_VALUES:
         raise ValueError(f"{len(values)} measurements are too few to judge growth; soak for longer")
-    return [round(float(np.quantile(part, 0.1)), 3) for part in np.array_split(values, NUM_PARTS + 1)[1:]]
+    return [_level(part) for part in np.array_split(values, NUM_PARTS + 1)[1:]]
 
 
 def keeps_growing(values: Sequence[float], tolerance: float) -> bool:
-    """Whether each level exceeds the one before by more than this share."""
-    return all(after > (1 + tolerance) * before for before, after in pairwise(levels(values)))
+    """Whether each level exceeds the one before by more than this share, and the series has not levelled off."""
+    rises = all(after > (1 + tolerance) * before for before, after in pairwise(levels(values)))
+    return rises and not _has_levelled_off(values, tolerance)
+
+
+def _has_levelled_off(values: Sequence[float], tolerance: float) -> bool:
+    """Whether the rise has slowed down and then ended, as when caches are full. A leak goes on in the last quarter."""
+    first, second, last = levels(values)
+    early, late = map(_level, np.array_split(np.array_split(values, NUM_PARTS + 1)[-1], 2))
+    # The slowest steady growth that counts adds twice as much in half a quarter.
+    return last - second < (second - first) / 2 and late <= (1 + tolerance / 4) * early
+
+
+def _level(values: ArrayLike) -> float:
+    return round(float(np.quantile(np.asarray(values), 0.1)), 3)

@@ -61,6 +61,17 @@ def has_ended(name: str) -> bool:
     return status(name).get("phase") in ("Succeeded", "Failed")
 
 
+def iteration() -> int:
+    """The number of finished iterations."""
+    return int(status().get("progress", {}).get("iteration", 0))
+
+
+def suspend(seconds: float) -> None:
+    """Suspend the job, and wait until it has stopped."""
+    kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", '{"spec": {"suspend": true}}')
+    until(lambda: status().get("phase") == "Suspended", seconds, "the job to stop")
+
+
 def until_running() -> None:
     """Wait until the job runs; it must not have failed."""
     until(lambda: status().get("phase") in ("Running", "Failed"), START_SECONDS, "the job to run")

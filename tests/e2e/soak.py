@@ -26,11 +26,13 @@ from harness import (
     Manifest,
     apply,
     gvm,
+    iteration,
     kubectl,
     run,
     short_example,
     status,
     step,
+    suspend,
     until,
     until_running,
 )
@@ -124,8 +126,7 @@ def soak(report: Manifest, folder: Path, seconds: float, deploy_options: list[st
     assert (status()["restarts"], image_of("allocator")) == (1, status()["allocatorImage"]), status()
     faults += leave_alone(report, "after the kills", max(end - time.monotonic(), seconds / 6))
     with step("count", report):
-        kubectl("patch", "gvmjob", NAME, "--type=merge", "-p", '{"spec": {"suspend": true}}')
-        until(lambda: status()["phase"] == "Suspended", START_SECONDS, "the job to stop")
+        suspend(START_SECONDS)
         gvm("download", NAME, "run", "--path", ".", folder=folder)
     return faults + judge_records(report, folder / "run")
 
@@ -144,11 +145,6 @@ def until_trained() -> None:
     until(are_ready, START_SECONDS, "all pods")
     target = iteration() + 4
     until(lambda: iteration() >= target and are_ready(), START_SECONDS, f"iteration {target}")
-
-
-def iteration() -> int:
-    """The number of finished iterations."""
-    return int(status()["progress"]["iteration"])
 
 
 def leave_alone(report: Manifest, name: str, seconds: float) -> list[str]:

@@ -26,6 +26,23 @@ def test_a_single_step_is_no_growth():
     assert not GROWTH["keeps_growing"](list(1.0 + (TIME > 0.6)), 0.0)
 
 
+def test_caches_that_fill_are_no_growth():
+    memory = np.interp(TIME, [0, 0.275, 0.525, 0.7], [70, 85, 92, 94])
+    assert GROWTH["levels"](list(memory)) == pytest.approx([85, 92, 94], abs=0.1)
+    assert not GROWTH["keeps_growing"](list(memory), 0.01)
+
+
+@pytest.mark.parametrize("start", [85, 40])
+@pytest.mark.parametrize("leak_per_quarter", [1.2, 2, 20])
+def test_a_leak_is_found_also_behind_caches_that_fill(start, leak_per_quarter):
+    memory = np.interp(TIME, [0, 0.5], [start, 85]) + 4 * leak_per_quarter * TIME
+    assert GROWTH["keeps_growing"](list(memory), 0.01)
+
+
+def test_a_leak_in_even_steps_is_found_although_the_last_quarter_has_none():
+    assert GROWTH["keeps_growing"](list(20 + np.arange(200) // 50), 0.0)
+
+
 def test_steady_growth_is_found_under_load():
     assert share_that_grows(1 + TIME) > 0.8
 
