@@ -512,13 +512,30 @@ def test_a_job_made_anew_under_the_same_name_gets_pods_of_its_own(bench, operato
     to_running(bench, wait)
 
 
+def test_a_learner_that_fails_without_an_operator_frees_its_servers_and_is_counted(bench, operator, allocator, wait):
+    bench.apply("a", spec={"runPolicy": {"backoffLimit": 0}})
+    allocator.start("a")
+    allocator.report("a", phase="Running", iteration=3, maxIterations=20)
+    end_without_an_operator(bench, operator, wait, exit_code=1)
+    status = bench.until_phase("a", "Failed")
+    assert status["lastFailure"]["reason"] == "Vanished"
+    assert "ended while no operator was there" in status["message"]
+    assert bench.children("a", "Job") == []
+    wait(lambda: any(e["type"] == "Warning" and "no operator" in e["message"] for e in bench.events("a")))
+
+
 def test_without_an_operator_the_servers_go_when_the_learner_ends(bench, operator, wait) -> None:
     bench.apply("a")
+    end_without_an_operator(bench, operator, wait, exit_code=0)
+
+
+def end_without_an_operator(bench, operator, wait, *, exit_code: int) -> None:
+    """The operator only returns once Kubernetes has removed the learner's Job."""
     to_running(bench, wait)
     wait(lambda: "ttlSecondsAfterFinished" in bench.cluster.get("Job", bench.namespace, "a-learner-0")["spec"])
     operator.kill()
     bench.kubectl("patch", "job", "a-learner-0", "-p", '{"spec": {"ttlSecondsAfterFinished": 0}}')  # to wait less
-    bench.end_learner("a", exit_code=0)
+    bench.end_learner("a", exit_code=exit_code)
     wait(lambda: "Deployment/a-rollout" not in bench.children("a"), what="the servers are gone")
     assert "Deployment/a-allocator" in bench.children("a")
     operator.start()
