@@ -1,28 +1,33 @@
 """Keeps a job's batch as large as possible if its data set has fewer prompts than an iteration considers. Pure.
 
-Stored jobs have their defaults written out, so a field counts as unset if it has its default value.
+Only a new run asks what the job states. The fitted job follows from the values alone, so it is the same in every
+process that reads the run's record, and after every resume.
 """
 
 import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecProblem
+from gvm_api.migrations.filled_in import was_filled_in
+from gvm_api.paths import is_stated
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.defaults import USUAL_PROMPTS
 from gvm_api.wording import counted
 
 
-def fits_itself(spec: JobSpec, max_prompts: int) -> bool:
+def fits_itself(spec: JobSpec, max_prompts: int, *, is_new: bool = True) -> bool:
     """Whether the job leaves `promptsPerIteration` to a data set that only allows `max_prompts`."""
     algorithm = spec.algorithm
-    is_unset = algorithm.samples_per_iteration is not None or algorithm.prompts_per_iteration == USUAL_PROMPTS
-    return is_unset and algorithm.updates_per_iteration <= max_prompts < algorithm.prompts_per_iteration
+    is_chosen = is_new and is_stated(spec, "algorithm.promptsPerIteration") and not was_filled_in(spec)
+    has_default = algorithm.prompts_per_iteration == USUAL_PROMPTS and not is_chosen
+    is_open = has_default or algorithm.samples_per_iteration is not None
+    return is_open and algorithm.updates_per_iteration <= max_prompts < algorithm.prompts_per_iteration
 
 
 def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
     """The job as it runs. It only differs from `spec` if the data set could not fill one of its iterations."""
-    if not fits_itself(spec, max_prompts):
+    if not fits_itself(spec, max_prompts, is_new=False):
         return spec
     size = spec.allocation.samples_per_prompt
     has_batch = spec.algorithm.samples_per_iteration is not None and not spec.allocation.samples_every_prompt
@@ -33,8 +38,6 @@ def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
 
 def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
     """A warning if the data is too small for the batch."""
-    if not fits_itself(spec, max_prompts):
-        return []
     small = fitted(spec, max_prompts)
     if _keeps_batch(spec, small):
         return []

@@ -2,7 +2,10 @@
 
 from typing import Any
 
+from pydantic import BaseModel
+
 from gvm_api.migrations.retired import found_at
+from gvm_api.paths import is_stated
 
 MARKS = frozenset({"alpha", "beta", "discount", "gradNorm", "maxSamples", "parity", "prior"})
 """Fields of `allocation` that all those releases filled in, and that hardly anybody writes together."""
@@ -14,6 +17,11 @@ def is_filled_in(spec: Any) -> bool:
     """Whether a spec has its defaults written out, by such an API server or by a run."""
     allocation = found_at(spec, "allocation")
     return isinstance(allocation, dict) and allocation.keys() >= MARKS
+
+
+def was_filled_in(spec: BaseModel) -> bool:
+    """`is_filled_in` for a spec that has been read. What it states need not be its author's choice."""
+    return all(is_stated(spec, f"allocation.{name}") for name in MARKS)
 
 
 def without_dual_clip(manifest: dict[str, Any]) -> dict[str, Any]:

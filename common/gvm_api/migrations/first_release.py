@@ -10,7 +10,7 @@ from typing import Any
 from gvm_api.errors import SpecError
 from gvm_api.migrations import filled_in
 from gvm_api.migrations.retired import Spec, found_at
-from gvm_api.paths import is_stated, section_at, value_at
+from gvm_api.paths import section_at, value_at
 from gvm_api.spec import JobSpec
 from gvm_api.spec.running import MAX_SECONDS
 
@@ -81,8 +81,7 @@ def limit_in_place(spec: Spec) -> None:
 
 def filled_in_later(written: JobSpec, started: JobSpec) -> Iterator[str]:
     """The fields that only look as if they were set, if it began the run: they have the defaults of a later release."""
-    is_filled_in = all(is_stated(written, f"allocation.{name}") for name in filled_in.MARKS)
-    if is_filled_in and all(value_at(started, path) == value for path, value in _ADDED.items()):
+    if filled_in.was_filled_in(written) and all(value_at(started, path) == value for path, value in _ADDED.items()):
         for path in (*_ADDED, *_OTHER_DEFAULTS):
             field = type(section_at(written, path)).model_fields[path.rpartition(".")[2]]
             if value_at(written, path) == field.default:

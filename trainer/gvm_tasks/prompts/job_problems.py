@@ -319,7 +319,7 @@ def check_sizes(problems: JobProblems, sizes: Sequence[int], dropped: Sequence[i
         fix = "lower holdOut in spec.evaluation.datasets"
     elif num_prompts + num_dropped >= wanted * share:
         fix = f"raise spec.dataset.maxPromptTokens, which is {spec.dataset.max_prompt_tokens}"
-    elif fits_itself(spec, max_prompts):
+    elif fits_itself(spec, max_prompts, is_new=problems.pins.is_new):
         return fitting_warnings(spec, max_prompts)
     else:
         fix = smaller_settings(spec, max_prompts)

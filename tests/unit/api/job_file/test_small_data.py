@@ -7,8 +7,11 @@ import pytest
 from job_cases import job_with
 
 from gvm_api.job_file.small_data import fitted, idle_updates
-from gvm_api.load import validate_job
+from gvm_api.load import parse_job, validate_job
+from gvm_operator.children.manifests import job_file
+from gvm_runs.pins import RunPins
 from gvm_tasks.prompts.file_checks import check_files
+from gvm_tasks.prompts.job_problems import check_sizes, read_problems
 
 AUTO = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "gvm_auto", "spec/evaluation/datasets": []}
 UNIFORM = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "uniform"}
@@ -70,6 +73,35 @@ def test_the_advice_keeps_as_much_of_the_batch_as_groups_of_four_allow(num_rows,
 
     assert spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt == num_samples
     assert [*check_files(spec), *idle_updates(spec)] == []
+
+
+@pytest.mark.parametrize("num_prompts", [1023, 1024, 1025])
+@pytest.mark.parametrize("is_in_pod", [False, True])
+def test_a_stated_number_of_prompts_is_not_taken_for_the_default(num_prompts, is_in_pod, tmp_path) -> None:
+    job = validate_job(job_with(AUTO | with_rows(tmp_path, 100) | {"spec/algorithm/promptsPerIteration": num_prompts}))
+    spec = (parse_job(job_file(job), source="", is_recorded=True) if is_in_pod else job).spec
+
+    with pytest.raises(ValueError, match=f"promptsPerIteration: {num_prompts} is more than"):
+        check_files(spec)
+
+
+def test_the_default_still_fits_in_a_pod_in_a_record_and_in_a_run_that_has_begun(tmp_path) -> None:
+    changes = AUTO | with_rows(tmp_path, 100) | {"spec/allocation/samplesPerPrompt": 8}
+    job, stated = validate_job(job_with(changes)), spec_of(changes | {"spec/algorithm/promptsPerIteration": 1024})
+    in_pod = parse_job(job_file(job), source="", is_recorded=True)
+    written_out = validate_job(job.model_dump(mode="json", exclude_none=True))
+
+    (warning,) = check_files(job.spec)
+
+    assert "from 8192 samples to 800 samples" in warning.replace(",", "")
+    assert check_files(in_pod.spec) == check_files(written_out.spec) == [warning]
+    assert check_sizes(read_problems(stated, pins=RunPins(is_new=False)), [100]) == [warning]
+
+
+def test_the_default_hold_out_leaves_a_stated_number_of_prompts(tmp_path) -> None:
+    job = UNIFORM | with_rows(tmp_path, 1060) | {"spec/algorithm/promptsPerIteration": 1024}
+
+    assert len(list(read_problems(spec_of(job)).training[0])) == 1024
 
 
 def test_fewer_groups_than_updates_get_a_warning() -> None:
