@@ -10,6 +10,7 @@ from pydantic.alias_generators import to_snake
 
 from gvm_api import limits
 from gvm_api.job_file import resolution
+from gvm_api.job_file.lost_settings import OF_THE_OPERATOR
 from gvm_api.load import validate_job
 from gvm_api.paths import with_default
 from gvm_api.spec import GVMTrainingJob
@@ -22,8 +23,7 @@ NOTED = (
     *resolution.OF_THE_PODS,
     *resolution.OF_THE_REQUESTS,
     *("algorithm.seed", "evaluation.datasets", "storage.size"),
-    *(f"runPolicy.{name}" for name in ("backoffLimit", "cleanupPolicy")),
-    *(f"runPolicy.{name}Seconds" for name in ("startupDeadline", "restartAfterSilence")),
+    *OF_THE_OPERATOR,
 )
 """The fields on which a job's objects depend, unless leaving them out removes them."""
 

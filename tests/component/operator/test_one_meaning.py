@@ -24,7 +24,7 @@ from gvm_operator.children.site import Images, cluster_site
 from gvm_operator.decision.claim_record import NOTED
 from gvm_runs.continuation import check_settings
 from gvm_runs.directory import RunDirectory
-from gvm_trainer.records.run_writer import job_to_run
+from gvm_trainer.records.run_writer import Records, job_to_run
 
 RETAINED = {"spec/storage/claimRetentionPolicy": "Retain"}
 AHEAD_WITH_NCCL = ON_GPUS | {"spec/algorithm/maxStaleness": 3, "spec/weightSync/backend": "nccl"}
@@ -144,6 +144,26 @@ def test_without_a_note_a_value_is_kept_if_the_servers_suit_it_and_else_asked_fo
     if not is_kept:
         with pytest.raises(SpecError, match=f"--set {path}={value}"):
             check_settings(job_to_run(tmp_path / "mounted.yaml", tmp_path / "run"), RunDirectory(tmp_path / "run"))
+
+
+@pytest.mark.parametrize(
+    "storage", [{}, {"existingClaim": "runs"}, {"volume": {"hostPath": {"path": "/runs"}}}], ids=str
+)
+def test_the_learner_names_each_value_that_could_not_be_kept(storage, cluster, operator, tmp_path, caplog):
+    cluster.create({"kind": "PersistentVolumeClaim", "metadata": {"name": "runs", "namespace": "default"}, "spec": {}})
+    shorter = job({"spec/storage": storage})
+    more = {"spec/learner/replicas": 2, "spec/runPolicy/backoffLimit": 9, "spec/algorithm/klCoefficient": 0.1}
+    applied(cluster, operator, job(more, shorter))
+    train(cluster, operator, tmp_path)
+    delete(cluster, operator)
+    applied(cluster, operator, shorter)
+    in_a_pod(config_map(cluster), tmp_path)
+    caplog.clear()
+    Records(tmp_path / "run", saves_samples=False).keep_job(tmp_path / "mounted.yaml")
+    lost = [("learner.replicas", "2, not 1"), ("runPolicy.backoffLimit", "9, not 3")] if storage else []
+    assert [message.partition(";")[0] for message in caplog.messages] == [
+        f"spec.{field}: is unset, and the operator could not know that the run had {values}" for field, values in lost
+    ]
 
 
 def test_a_default_that_a_job_states_is_not_replaced_by_the_record(cluster, operator, tmp_path):

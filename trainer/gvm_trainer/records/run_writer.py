@@ -14,6 +14,7 @@ from typing import Any
 from gvm_api import yaml_format
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
+from gvm_api.job_file.lost_settings import lost_settings
 from gvm_api.job_file.resolution import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job, recorded_manifest
 from gvm_api.migrations.new_jobs import refusals
@@ -34,7 +35,8 @@ logger = logging.getLogger(__name__)
 
 def job_to_run(job_file: Path, run_dir: Path) -> GVMTrainingJob:
     """The job in a file. If it continues a run, its unset fields have the values that this run recorded."""
-    return _resumed_job(job_file, RunDirectory(run_dir)) or _load(job_file)
+    job, started = _load(job_file), _started_job(job_file, RunDirectory(run_dir))
+    return job if started is None else as_learner_continues(job, started)
 
 
 def _load(job_file: Path) -> GVMTrainingJob:
@@ -42,21 +44,18 @@ def _load(job_file: Path) -> GVMTrainingJob:
     return load_job(job_file, is_recorded=True, skips_unknown=True)
 
 
-def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
-    """The job with the settings that its run recorded. None if the run directory adds nothing to the job file."""
+def _started_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
+    """The job that the run has recorded. None if there is no run to continue."""
     if not (checkpoints := run.find_checkpoints()):
         return None
     copy = checkpoints[max(checkpoints)] / run.job.name
     try:
         # `gvm run` makes its job the record of a new directory, into which the mirror may then restore a run.
         is_own_record = copy.exists() and run.job.exists() and run.job.samefile(job_file)
-        started = _load(copy) if is_own_record else run.read_job()
+        return _load(copy) if is_own_record else run.read_job()
     except InvalidJobError as error:
         logger.warning("the run continues with the job as it is now, because its record is unreadable: %s", error)
         return None
-    job = _load(job_file)
-    continued = as_learner_continues(job, started)
-    return None if continued == job else continued
 
 
 def _with_decisions(
@@ -94,11 +93,13 @@ class Records:
 
     def keep_job(self, job_file: Path) -> None:
         """Record the job as it runs, see `job_to_run`. A resumed run does so once its checkpoint has been loaded."""
-        recorded, resumed = self._run.job, _resumed_job(job_file, self._run)
-        job = resumed or _load(job_file)
+        recorded, given, started = self._run.job, _load(job_file), _started_job(job_file, self._run)
+        job = given if started is None else as_learner_continues(given, started)
+        for warning in () if started is None else lost_settings(given, started):
+            logger.warning("%s", warning)
         written = job.spec.evaluation.datasets
         sets = written if self._sets is None else tuple(_with_decisions(written, self._sets))
-        if resumed is not None or sets != written or refusals(recorded_manifest(job_file).get("spec")):
+        if job != given or sets != written or refusals(recorded_manifest(job_file).get("spec")):
             job = with_value(job, "spec.evaluation.datasets", sets)
             replace_text(recorded, yaml_format.dump(job.model_dump(mode="json", exclude_none=True)))
         elif not recorded.exists() or not recorded.samefile(job_file):
