@@ -100,7 +100,8 @@ def _expecting(host: str | None, context: ssl.SSLContext) -> ssl.SSLContext:
         wrap = context.wrap_bio
 
         def wrap_bio(*buffers: Any, **options: Any) -> ssl.SSLObject:
-            return wrap(*buffers, **options | {"server_hostname": host})
+            options["server_hostname"] = host
+            return wrap(*buffers, **options)
 
         context.wrap_bio = wrap_bio  # type: ignore[method-assign]
     return context
