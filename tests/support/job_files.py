@@ -39,7 +39,12 @@ _MEASURED_WITH: dict[str, dict[str, Any]] = {
 def with_fixed_defaults(spec: dict[str, Any]) -> dict[str, Any]:
     """A spec that states the defaults of 0.12.0, with which hashes and published figures were measured."""
     fixed = copy.deepcopy(_MEASURED_WITH) | ({"sft": {"learningRate": 2e-5}} if spec.get("sft") else {})
-    return spec | {name: fields | spec.get(name, {}) for name, fields in fixed.items()}
+    stated = spec | {name: fields | spec.get(name, {}) for name, fields in fixed.items()}
+    algorithm = stated["algorithm"]
+    is_per_prompt = "samplesPerPrompt" in stated["allocation"] and "samplesPerIteration" not in algorithm
+    if is_per_prompt and algorithm["promptsPerIteration"] == 1024:  # still the default, which alone fits smaller data
+        del algorithm["promptsPerIteration"]
+    return stated
 
 
 def read_job(file: Path) -> dict[str, Any]:
