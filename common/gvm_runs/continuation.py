@@ -15,6 +15,7 @@ from gvm_api.migrations.continuing import is_succession
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.affects import Affects
 from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.cadence import Cadence
 from gvm_runs.history import History, changes_text, learning_changes
 from gvm_runs.inputs import RunInputs
 from gvm_runs.models import RunModels
@@ -61,7 +62,8 @@ def obstacle(spec: JobSpec, run: RunDirectory, inputs: RunInputs | None, *, name
 
 
 def _has_current_score(spec: JobSpec, lines: Sequence[IterationRecord], inputs: RunInputs | None) -> bool:
-    if spec.evaluates_after(lines[-1].iteration) and not lines[-1].scores:  # the learner makes up for it first
+    is_due = Cadence.measured(spec, lines).evaluates_after(lines[-1].iteration)
+    if is_due and not lines[-1].scores:  # the learner makes up for it first
         return False
     name = spec.evaluation.datasets[0].name
     score = next(line.scores[name] for line in reversed(lines) if name in line.scores)

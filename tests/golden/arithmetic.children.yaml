@@ -21,8 +21,7 @@ data:
           algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency learner.processesPerNode
           learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold
           evaluation.metric learner.stopOnCollapse storage.size runPolicy.restartAfterSilenceSeconds
-        gvm.rlhflow.dev/chosen: rollout.replicas learner.zeroStage evaluation.everyIterations
-          storage.claimRetentionPolicy storage.checkpointEveryIterations
+        gvm.rlhflow.dev/chosen: rollout.replicas learner.zeroStage storage.claimRetentionPolicy
     spec:
       model:
         path: examples/arithmetic/policy

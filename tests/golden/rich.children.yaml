@@ -19,10 +19,10 @@ data:
       annotations:
         gvm.rlhflow.dev/derived: dataset.maxPromptTokens algorithm.baseline algorithm.samplesPerIteration
           algorithm.promptsPerIteration algorithm.updatesPerIteration algorithm.maxStaleness
-          algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency learner.learningRate
-          learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens
-          reward.acceptThreshold evaluation.metric learner.stopOnCollapse storage.size
-          storage.accessModes runPolicy.restartAfterSilenceSeconds
+          algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency evaluation.everyIterations
+          storage.checkpointEveryIterations learner.learningRate learner.warmupSteps learner.adamEpsilon
+          learner.gradientCheckpointing learner.microBatchTokens reward.acceptThreshold
+          evaluation.metric learner.stopOnCollapse storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
         gvm.rlhflow.dev/chosen: dataset.split allocation.pilotSamples
     spec:
       model:
@@ -262,7 +262,6 @@ data:
         timeoutSeconds: 600.0
         paritySamples: 4
       evaluation:
-        everyIterations: 5
         beforeTraining: true
         datasets:
         - path: HuggingFaceH4/MATH-500
@@ -284,7 +283,6 @@ data:
         - ReadWriteMany
         claimRetentionPolicy: Retain
         volume: {}
-        checkpointEveryIterations: 5
         keepLast: 2
         keepBest: true
         saveSamples: true

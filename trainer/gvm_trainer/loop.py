@@ -29,6 +29,7 @@ from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_api.wire import MOST_OPEN_ITERATIONS
 from gvm_host.concurrency import beside
+from gvm_runs.figures.cadence import Cadence
 from gvm_tasks.datatypes.samples import Group, SampledBatch, SamplingPlan
 from gvm_tasks.prompts.prompt_set import PromptSet, remarks
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
@@ -101,7 +102,7 @@ class TrainingLoop:
             await self._sample_before_sync(state)
         state.count(state.open.sampled.popleft())
         synced = await self._sync_unless_stopped(state, batch)
-        scores = await self._evaluate(state) if self.spec.evaluates_after(state.iteration) else None
+        scores = await self._evaluate(state) if self.evaluator.is_due(state) else None
         await self._record(state, batch, trained, synced, scores)
 
     async def _plan_and_sample(self, state: RunState) -> SampledBatch:
@@ -201,11 +202,12 @@ class TrainingLoop:
         line = line.model_copy(update={"rejections": rejections, "task": self.guard.task})
         if not scores and self.guard.wants_evaluation(state, line):
             line = line.model_copy(update={"eval": await self._evaluate(state)})
-        line = await self.guard.observe(state, self.reward_watch.correctness.noted_in(line))
-        is_best = state.best_iteration == state.iteration
+        cadence = Cadence.measured(self.spec, [*reporter.pacing, reporter.with_times(line, state)])
+        is_saved = state.best_iteration == state.iteration or cadence.checkpoints_after(state.iteration)
+        line = await self.guard.observe(state, self.reward_watch.correctness.noted_in(line), is_saved=is_saved)
         if failure := self.guard.failure(state, line):  # without a checkpoint, so that a restart cannot succeed
             await self.checkpointer.saving.finish()
-        elif is_best or self.spec.checkpoints_after(state.iteration) or self._ends_early(state, line):
+        elif is_saved or self._ends_early(state, line):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.with_times(line, state))
         else:

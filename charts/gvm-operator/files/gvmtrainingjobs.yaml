@@ -2187,7 +2187,7 @@ spec:
                 properties:
                   everyIterations:
                     type: integer
-                    description: Iterations between evaluations.
+                    description: 'Iterations between evaluations. Unset: 5, or more to keep them under 10 % of a long run''s time.'
                     minimum: 1
                   beforeTraining:
                     type: boolean
@@ -2378,7 +2378,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                   checkpointEveryIterations:
                     type: integer
-                    description: Iterations between checkpoints. The last iteration always writes one.
+                    description: 'Iterations between checkpoints; the last also writes one. Unset: 5, or more if they take over 5 % of a long run, but at most 30 minutes'' worth.'
                     minimum: 1
                   keepLast:
                     type: integer
@@ -3289,7 +3289,7 @@ spec:
           message: 'spec.weightSync.paritySamples cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.weightSync.parityTolerance)?self.spec.weightSync.parityTolerance:-1.0)==(has(oldSelf.spec.weightSync.parityTolerance)?oldSelf.spec.weightSync.parityTolerance:-1.0)'
           message: 'spec.weightSync.parityTolerance cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||!(false in [(has(self.spec.evaluation.everyIterations)?self.spec.evaluation.everyIterations:5)==(has(oldSelf.spec.evaluation.everyIterations)?oldSelf.spec.evaluation.everyIterations:5),(has(self.spec.evaluation.beforeTraining)?self.spec.evaluation.beforeTraining:true)==(has(oldSelf.spec.evaluation.beforeTraining)?oldSelf.spec.evaluation.beforeTraining:true),(!has(self.spec.evaluation.datasets)||has(oldSelf.spec.evaluation.datasets)&&self.spec.evaluation.datasets==oldSelf.spec.evaluation.datasets),(!has(self.spec.evaluation.metric)||has(oldSelf.spec.evaluation.metric)&&self.spec.evaluation.metric==oldSelf.spec.evaluation.metric),(has(self.spec.evaluation.stop)?has(oldSelf.spec.evaluation.stop)&&self.spec.evaluation.stop==oldSelf.spec.evaluation.stop:!has(oldSelf.spec.evaluation.stop))])'
+        - rule: '!has(oldSelf.status.startTime)||!(false in [(!has(self.spec.evaluation.everyIterations)||has(oldSelf.spec.evaluation.everyIterations)&&self.spec.evaluation.everyIterations==oldSelf.spec.evaluation.everyIterations),(has(self.spec.evaluation.beforeTraining)?self.spec.evaluation.beforeTraining:true)==(has(oldSelf.spec.evaluation.beforeTraining)?oldSelf.spec.evaluation.beforeTraining:true),(!has(self.spec.evaluation.datasets)||has(oldSelf.spec.evaluation.datasets)&&self.spec.evaluation.datasets==oldSelf.spec.evaluation.datasets),(!has(self.spec.evaluation.metric)||has(oldSelf.spec.evaluation.metric)&&self.spec.evaluation.metric==oldSelf.spec.evaluation.metric),(has(self.spec.evaluation.stop)?has(oldSelf.spec.evaluation.stop)&&self.spec.evaluation.stop==oldSelf.spec.evaluation.stop:!has(oldSelf.spec.evaluation.stop))])'
           message: spec.evaluation cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)?self.spec.storage.existingClaim:''\x00'')==(has(oldSelf.spec.storage.existingClaim)?oldSelf.spec.storage.existingClaim:''\x00'')'
           message: spec.storage.existingClaim cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
@@ -3301,7 +3301,7 @@ spec:
           message: spec.storage.accessModes cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||self.spec.storage.volume==oldSelf.spec.storage.volume'
           message: spec.storage.volume cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.checkpointEveryIterations)?self.spec.storage.checkpointEveryIterations:5)==(has(oldSelf.spec.storage.checkpointEveryIterations)?oldSelf.spec.storage.checkpointEveryIterations:5)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.checkpointEveryIterations)||has(oldSelf.spec.storage.checkpointEveryIterations)&&self.spec.storage.checkpointEveryIterations==oldSelf.spec.storage.checkpointEveryIterations)'
           message: spec.storage.checkpointEveryIterations cannot be changed after the start; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||(has(self.spec.storage.keepLast)?self.spec.storage.keepLast:2)==(has(oldSelf.spec.storage.keepLast)?oldSelf.spec.storage.keepLast:2)'
           message: 'spec.storage.keepLast cannot be changed while the job runs; set suspend: true first'

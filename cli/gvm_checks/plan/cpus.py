@@ -13,6 +13,7 @@ from gvm_checks.plan.fields import Fields, as_advice, with_fields
 from gvm_checks.plan.gpus import GB
 from gvm_checks.plan.learner import checkpoint_bytes, learner_memory, model_bytes, num_trained
 from gvm_checks.plan.model_shape import ModelShape
+from gvm_runs.figures.cadence import shortest_checkpoint_interval
 
 _SERVER, _LEARNER, _OTHERS = GB, round(0.7 * GB), round(0.3 * GB)
 """Bytes of Python and its libraries: in a server, in a learner process, and in allocator and rewards together."""
@@ -69,10 +70,7 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int | No
         "servers: KV cache": num_servers * (int(cache) if cache and cache.isdecimal() else 1) * 2**30,
         _LIBRARIES: num_servers * _SERVER + num_learners * _LEARNER + _OTHERS,
     }
-    storage = spec.storage
-    num_written = math.ceil(spec.algorithm.max_iterations / storage.checkpoint_every_iterations) + (
-        spec.sft is not None
-    )
+    num_written = math.ceil(spec.algorithm.max_iterations / shortest_checkpoint_interval(spec)) + (spec.sft is not None)
     num_kept = min(num_written, spec.max_checkpoints)
     disk = {
         "checkpoints": num_kept * checkpoint_bytes(spec, shape, value_bytes=value_bytes),

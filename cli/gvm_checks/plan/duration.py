@@ -4,7 +4,6 @@ The times of tokens come from `gvm_api.gpu_time`, like a run's prices. This modu
 change, and the learner's traffic. Not included: judging and checkpoints.
 """
 
-import math
 from dataclasses import dataclass, replace
 
 from gvm_api.gpu_time.gpus import Gpu
@@ -20,6 +19,7 @@ from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.operations import attention_operations, forward_work, size_of
 from gvm_checks.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_checks.plan.workload import Assumptions, Workload
+from gvm_runs.figures.cadence import Cadence
 
 EFFICIENT_TRAFFIC = 0.25
 """Largest share of the training time for traffic between nodes that is called efficient."""
@@ -90,17 +90,23 @@ def sampling(
 def evaluation(
     spec: JobSpec, shape: ModelShape, gpu: Gpu, server: ServerMemory, work: Workload, assumed: Assumptions
 ) -> Stage:
-    """All evaluations of the run. Servers sample one set after the other, while the learner waits."""
-    num_iterations, seconds, waiting = spec.algorithm.max_iterations, 0.0, 0.0
-    num_evaluations = math.ceil(num_iterations / spec.evaluation.every_iterations) + spec.evaluation.before_training
+    """One evaluation. Servers sample one set after the other, while the learner waits."""
+    seconds, waiting = 0.0, 0.0
     for data in spec.evaluation.datasets:
         limit = data.max_response_tokens or spec.rollout.max_response_tokens
         limited = spec.model_copy(update={"rollout": spec.rollout.model_copy(update={"max_response_tokens": limit})})
         samples = replace(work, num_samples=data.samples * (data.hold_out or data.limit or assumed.held_out_prompts))
         lengths = replace(assumed, response_tokens=min(assumed.response_tokens, limit))
         stage = sampling(limited, shape, gpu, server, samples, lengths)
-        seconds, waiting = seconds + num_evaluations * stage.seconds, waiting + num_evaluations * stage.waiting
+        seconds, waiting = seconds + stage.seconds, waiting + stage.waiting
     return Stage(name="evaluation", seconds=seconds, bound="sampling", waiting=waiting)
+
+
+def all_evaluations(spec: JobSpec, one: Stage, *, iteration_seconds: float) -> Stage:
+    """As many as the run makes with these times."""
+    cadence = Cadence(spec=spec, iteration_seconds=iteration_seconds, evaluation_seconds=one.seconds)
+    count = spec.evaluation.before_training + cadence.num_evaluations(after=0)
+    return replace(one, seconds=count * one.seconds, waiting=count * one.waiting)
 
 
 def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed: Assumptions) -> Stage:

@@ -1,14 +1,14 @@
 """A job on one type of GPU: how much memory it needs, whether that fits, and how long an iteration takes. Pure."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from gvm_api import resolved
 from gvm_api.errors import SpecError
 from gvm_api.gpu_time.server_memory import CUDA_CONTEXT, ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_checks.plan.duration import Stage, allocation, evaluation, sampling, training, weight_sync
+from gvm_checks.plan.duration import Stage, all_evaluations, allocation, evaluation, sampling, training, weight_sync
 from gvm_checks.plan.fields import with_fields
 from gvm_checks.plan.gpu_sharing import server_beside_learner
 from gvm_checks.plan.gpus import GB, GPUS
@@ -131,7 +131,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
     has_lead = spec.algorithm.max_staleness > 1
     learner_seconds = trained.seconds + synced.seconds + allocated.seconds
     beside = learner_seconds if has_lead and not spec.rollout.colocate else None
-    return Estimate(
+    planned = Estimate(
         gpu=gpu,
         is_shared=spec.rollout.colocate,
         takes_turns=takes_turns,
@@ -152,6 +152,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         evaluation=evaluation(spec, shape, card, server, work, assumed),
         stages=(sampling(spec, shape, card, server, work, assumed, learner_seconds=beside), trained, synced),
     )
+    return replace(planned, evaluation=all_evaluations(spec, planned.evaluation, iteration_seconds=planned.seconds))
 
 
 def check_gpus(spec: JobSpec) -> None:

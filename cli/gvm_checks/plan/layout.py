@@ -44,11 +44,13 @@ def cheapest_layout(
 ) -> Fields | None:
     """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid."""
     best, least = None, math.inf
+    # A layout must not win because it can afford fewer evaluations.
+    base = with_fields(job.spec, {"evaluation.everyIterations": job.spec.evaluation.every_iterations or 10})
     for split, stays in _splits(machine):
-        settings = _fastest_learner(with_fields(job.spec, split), shape, machine, assumed, stays=stays)
+        settings = _fastest_learner(with_fields(base, split), shape, machine, assumed, stays=stays)
         if settings is None:
             continue
-        with_learner = with_fields(job.spec, split | settings)
+        with_learner = with_fields(base, split | settings)
         for servers in _with_leads(with_learner, _servers(with_learner, shape, machine, allows_nccl=allows_nccl)):
             spec = with_fields(with_learner, servers)
             planned = estimate(job.model_copy(update={"spec": spec}), shape, machine.gpu, assumed)

@@ -21,6 +21,7 @@ from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, new_console, printable
 from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.cadence import shortest_checkpoint_interval
 
 InCluster = Annotated[bool, typer.Option("--cluster", help="Run in the kubeconfig's cluster instead of this machine.")]
 Namespace = Annotated[
@@ -77,7 +78,7 @@ def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Map
     manifest["metadata"] = {**kept, "name": job.metadata.name[: names.MAX_JOB_NAME - len(suffix)] + suffix}
     trial_env = [{"name": name, "value": value} for name, value in {TRIAL: trial, **variables}.items()]
     storage = job.spec.storage  # the doctor asks for as much room as the job's own checkpoints take
-    num_kept = min(storage.keep_last, -(-job.spec.algorithm.max_iterations // storage.checkpoint_every_iterations))
+    num_kept = min(storage.keep_last, -(-job.spec.algorithm.max_iterations // shortest_checkpoint_interval(job.spec)))
     changes: dict[str, dict[str, object]] = {
         "learner": {"env": [*job.spec.learner.env, *trial_env], "reportTo": []},
         "dataset": {"shuffle": True},

@@ -253,12 +253,12 @@ class StopSpec(SpecPart):
 
 
 class EvaluationSpec(SpecPart):
-    """Held-out accuracy, measured at regular intervals and at the end."""
+    """Held-out accuracy, measured during the run and at its end."""
 
     rules = EVALUATION
 
-    every_iterations: Setup[Positive] = 5
-    """Iterations between evaluations."""
+    every_iterations: Setup[Positive | None] = UNSET
+    """Iterations between evaluations. Unset: 5, or more to keep them under 10 % of a long run's time."""
 
     before_training: Setup[bool] = True
     """Whether the initial model is evaluated too, and the result of `sft`."""

@@ -153,6 +153,8 @@ DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "algorithm.clipLow": lambda spec: 0.0003 if spec.algorithm.loss == "gspo" else 0.2,
     "algorithm.clipHigh": lambda spec: 0.0004 if spec.algorithm.loss == "gspo" else 0.2,
     "rollout.concurrency": lambda _: None,  # each server chooses, but a run that has recorded a number keeps it
+    "evaluation.everyIterations": lambda _: None,  # likewise; unset, these two follow the run's times
+    "storage.checkpointEveryIterations": lambda _: None,
     "learner.processesPerNode": lambda spec: min(max(spec.learner.resources.num_gpus, 1), MAX_PROCESSES),
     "learner.learningRate": _learning_rate,
     "learner.warmupSteps": lambda spec: 10 if _on_gpus(spec) else 0,

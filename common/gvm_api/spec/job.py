@@ -130,14 +130,6 @@ class JobSpec(SpecPart):
         """Checkpoints that exist at once: the last ones, the best, another good one, one being written, and sft's."""
         return self.storage.keep_last + 3 + (self.sft is not None)
 
-    def evaluates_after(self, iteration: int) -> bool:
-        """Whether the evaluation sets, if there are any, are due after this iteration."""
-        return iteration % self.evaluation.every_iterations == 0 or iteration == self.algorithm.max_iterations
-
-    def checkpoints_after(self, iteration: int) -> bool:
-        """Whether a checkpoint is due after this iteration, even if it is not the best so far."""
-        return iteration % self.storage.checkpoint_every_iterations == 0 or iteration == self.algorithm.max_iterations
-
     @property
     def teacher_model(self) -> ModelSpec | None:
         """The teacher, if the learner loads it."""

@@ -67,8 +67,9 @@ class StorageSpec(SpecPart):
     volume: Setup[dict[str, KubernetesObject]] = Field(default={}, max_length=1)
     """A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able to share it."""
 
-    checkpoint_every_iterations: Setup[Positive] = 5
-    """Iterations between checkpoints. The last iteration always writes one."""
+    checkpoint_every_iterations: Setup[Positive | None] = UNSET
+    """Iterations between checkpoints; the last also writes one. Unset: 5, or more if they take over 5 % of a long run,
+    but at most 30 minutes' worth."""
 
     keep_last: Pods[Positive] = 2
     """Number of recent checkpoints to keep."""

@@ -5,7 +5,7 @@ from statistics import fmean
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
-from gvm_api.wording import finite
+from gvm_runs.figures.cadence import Cadence, seconds_of
 from gvm_runs.figures.variance import RECENT_ITERATIONS
 
 _SLACK_SECONDS = 10
@@ -19,18 +19,13 @@ def seconds_left(spec: JobSpec, lines: Sequence[IterationRecord], now: float) ->
     Example:
         Iteration 1 of 30 has just taken 6 s, and an evaluation takes 15 s and is due every 5: 29 × 6 + 6 × 15 = 264 s.
     """
-    timed = [line for line in lines[-RECENT_ITERATIONS:] if line.iteration and _seconds(line, "total")]
-    last, every = spec.algorithm.max_iterations, spec.evaluation.every_iterations
+    timed = [line for line in lines[-RECENT_ITERATIONS:] if line.iteration and seconds_of(line, "total")]
+    last, cadence = spec.algorithm.max_iterations, Cadence.measured(spec, lines)
     if not timed or (done := lines[-1].iteration) >= last:
         return None
-    training = fmean(_seconds(line, "total") - _seconds(line, "evaluate") for line in timed)
-    evaluation = next((_seconds(line, "evaluate") for line in reversed(lines) if line.eval), 0.0)
-    num_evaluations = (last - 1) // every - done // every + 1  # the last iteration is always evaluated
+    training = fmean(seconds_of(line, "total") - seconds_of(line, "evaluate") for line in timed)
+    evaluation, num_evaluations = cadence.evaluation_seconds, cadence.num_evaluations(after=done)
     spent = max(0.0, now - (lines[-1].time or now))
-    if spent > 2 * (training + evaluation * spec.evaluates_after(done + 1)) + _SLACK_SECONDS:
+    if spent > 2 * (training + evaluation * cadence.evaluates_after(done + 1)) + _SLACK_SECONDS:
         return None
     return (last - done) * training + num_evaluations * evaluation - min(training, spent)
-
-
-def _seconds(line: IterationRecord, stage: str) -> float:
-    return finite(line.stage_seconds(stage)) or 0.0

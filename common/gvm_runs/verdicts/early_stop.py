@@ -9,6 +9,7 @@ from gvm_api.spec.reward import reaches
 from gvm_api.status import DefaultModel
 from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.cadence import USUAL_INTERVAL
 from gvm_runs.figures.evaluations import is_inconclusive, values_of
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
@@ -19,18 +20,17 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     evaluation, stop = spec.evaluation, spec.evaluation.stop
     if stop is None or (best := best_of(lines, evaluation)) is None:
         return ""
-    iteration, every = lines[-1].iteration, evaluation.every_iterations
-    if iteration >= spec.algorithm.max_iterations:
+    if lines[-1].iteration >= spec.algorithm.max_iterations:
         return ""
     metric, target = (
         ("mean reward", stop.at_reward) if evaluation.metric == "reward" else ("accuracy", stop.at_accuracy)
     )
     if target is not None and reaches(best.value, target):
         return f"{metric} has reached {target:g}"
-    # A tie is no improvement, or a plateau would never end the run.
-    since = best.iterations[0]
-    num_void = sum(is_inconclusive(line) for line in lines if line.iteration > since and line.iteration % every == 0)
-    if stop.patience is not None and iteration // every - since // every - num_void >= stop.patience:
+    # A tie is no improvement, or a plateau would never end the run. The collapse guard's evaluations do not count.
+    since, every = best.iterations[0], evaluation.every_iterations or USUAL_INTERVAL
+    regular = [line for line in lines if line.scores and line.iteration > since and line.iteration % every == 0]
+    if stop.patience is not None and sum(not is_inconclusive(line) for line in regular) >= stop.patience:
         return f"{metric} has not improved in {counted(stop.patience, 'evaluation')}"
     return ""
 

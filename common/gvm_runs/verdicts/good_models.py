@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
+from gvm_runs.figures.cadence import USUAL_INTERVAL
 from gvm_runs.figures.evaluations import scores_of, without_inconclusive
 from gvm_runs.figures.sft import score_before_sft
 from gvm_runs.verdicts.best import best_of
@@ -145,10 +146,10 @@ class GoodModels:
     @property
     def recorded_checkpoints(self) -> set[int]:
         """The good checkpoints that exist after a collapse, according to the records alone."""
-        last, storage = self._lines[-1], self._spec.storage
+        last, every = self._lines[-1], self._spec.storage.checkpoint_every_iterations or USUAL_INTERVAL
         newest = last.last_good_checkpoint
         if "last_good_checkpoint" not in last.model_fields_set:  # an earlier release did not record it
-            newest = self.last_good - self.last_good % storage.checkpoint_every_iterations or None
+            newest = self.last_good - self.last_good % every or None
         best = self._best_among(self._scores, until=self.last_good)
         return {iteration for iteration in (newest, best) if iteration is not None}
 

@@ -12,6 +12,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import StorageError, folder_bytes, format_size
+from gvm_runs.figures.cadence import USUAL_INTERVAL, shortest_checkpoint_interval
 
 _STATE_BYTES = 12
 """Per trained parameter: its master weight and Adam's two moments."""
@@ -43,9 +44,9 @@ def peak_bytes(spec: JobSpec, sizes: Sizes, saved: Collection[int] = ()) -> int:
     """
     storage, last = spec.storage, spec.algorithm.max_iterations
     done, most = (max(saved), storage.keep_last + 1) if saved else (0, spec.max_checkpoints)
-    periods = [storage.checkpoint_every_iterations]
+    periods = [(storage.checkpoint_every_iterations or USUAL_INTERVAL) if saved else shortest_checkpoint_interval(spec)]
     if not saved and spec.evaluation.datasets:  # a new best score gets a checkpoint
-        periods.append(spec.evaluation.every_iterations)
+        periods.append(spec.evaluation.every_iterations or USUAL_INTERVAL)
     due = {at for period in periods for at in range(last - last % period, done, -period)[:most]}
     due |= {last} if last > done else set()
     num_written = len(due) + (len(saved) or spec.sft is not None)

@@ -35,6 +35,7 @@ from gvm_metrics.iteration_gauges import share
 from gvm_runs.directory import resumption_after
 from gvm_runs.display.decisions import decision_text
 from gvm_runs.display.summary import iteration_warnings, summary_line
+from gvm_runs.figures.cadence import pacing_records
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.sft import sft_progress
 from gvm_runs.figures.spending import cost_of
@@ -99,6 +100,8 @@ class Reporter:
         self._judge, self._metric = judge, metric
         self.relevant: list[IterationRecord] = []
         """The records that `judge` needs."""
+        self.pacing: list[IterationRecord] = []
+        """The records that decide when to evaluate and to save."""
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
         self._prices, self._utilisation = prices, utilisation
         self._conclusion = self._unchanged = ""
@@ -316,6 +319,7 @@ class Reporter:
         if not self.relevant:
             self._metrics.recall(earlier)
         self.relevant = relevant_records([*earlier, line])
+        self.pacing = pacing_records([*(p for p in self.pacing or earlier if p.iteration < line.iteration), line])
         self._work_total = line.work_total if line.iteration else Work()
         self._accounting = line.accounting if line.iteration else "shared_prefixes"
         self._progress = self._progress.model_copy(

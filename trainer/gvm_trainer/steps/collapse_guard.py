@@ -45,7 +45,7 @@ class CollapseGuard:
         """Whether only an evaluation can tell if the model has collapsed."""
         return self.verdict(state, *unwritten).awaits_evaluation
 
-    async def observe(self, state: RunState, line: IterationRecord) -> IterationRecord:
+    async def observe(self, state: RunState, line: IterationRecord, *, is_saved: bool = False) -> IterationRecord:
         """Protect the good checkpoints before this iteration's is saved. After a collapse, the record names one."""
         checkpoints = self.checkpointer.checkpoints
         models = checkpoints.good = self.verdict(state, line)
@@ -53,7 +53,6 @@ class CollapseGuard:
         if models.collapse is None:
             return line
         await self.checkpointer.saving.finish()
-        is_saved = state.best_iteration == line.iteration or self.spec.checkpoints_after(line.iteration)
         kept = checkpoints.kept(sorted({*checkpoints.iterations(), *([line.iteration] if is_saved else [])}))
         return line.model_copy(update={"last_good_checkpoint": models.newest_good(kept)})
 

@@ -9,6 +9,7 @@ from fractions import Fraction
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationDataset, JobSpec
+from gvm_runs.figures.cadence import Cadence
 from gvm_runs.figures.evaluations import SetResults
 from gvm_runs.verdicts.early_stop import score_stop_message
 from gvm_tasks.datatypes.samples import Group, Rollout
@@ -60,9 +61,13 @@ class Evaluator:
                 await asyncio.to_thread(self.records.write_evaluation, iteration, sets, results)
         return scores
 
+    def is_due(self, state: RunState) -> bool:
+        """Whether the sets, if there are any, are evaluated after this iteration."""
+        return Cadence.measured(self.spec, self.reporter.pacing).evaluates_after(state.iteration)
+
     def is_overdue(self, state: RunState) -> bool:
         """Whether the run was stopped between an iteration's updates and the end of its evaluation."""
-        is_due = bool(self.spec.evaluation.datasets) and self.spec.evaluates_after(state.iteration)
+        is_due = bool(self.spec.evaluation.datasets) and self.is_due(state)
         return is_due and all(line.iteration != state.iteration for line in state.evaluations)
 
     def early_stop_message(self, state: RunState) -> str:

@@ -12,6 +12,7 @@ from gvm_runs.disk.storage import StorageError
 from gvm_trainer.checkpoints.room import Sizes, check_room, peak_bytes
 
 SIZES = Sizes(model_bytes=200, checkpoint_bytes=1400)
+EVERY_FIVE = {"checkpointEveryIterations": 5}
 HELD_OUT = {"everyIterations": 1, "datasets": [{"name": "test", "path": "test.jsonl"}]}
 
 
@@ -33,12 +34,13 @@ def test_a_checkpoint_has_the_model_and_twelve_bytes_for_each_trained_parameter(
 @pytest.mark.parametrize(
     ("spec", "saved", "expected"),
     [
-        (spec_of(3), [], 1400 + 200),
-        (spec_of(10), [], 2 * 1400 + 200),
-        (spec_of(11), [], 3 * 1400 + 200),
-        (spec_of(3, evaluation=HELD_OUT), [], 3 * 1400 + 200),
+        (spec_of(3), [], 3 * 1400 + 200),  # its iterations may take hours
+        (spec_of(3, storage=EVERY_FIVE), [], 1400 + 200),
+        (spec_of(10, storage=EVERY_FIVE), [], 2 * 1400 + 200),
+        (spec_of(11, storage=EVERY_FIVE), [], 3 * 1400 + 200),
+        (spec_of(3, storage=EVERY_FIVE, evaluation=HELD_OUT), [], 3 * 1400 + 200),
         (spec_of(10**9), [], spec_of().max_checkpoints * 1400),
-        (spec_of(10, storage={"keepLast": 10**9}), [], 2 * 1400 + 200),
+        (spec_of(10, storage=EVERY_FIVE | {"keepLast": 10**9}), [], 2 * 1400 + 200),
         (spec_of(100, evaluation=HELD_OUT), [5, 10], 3 * 1400),
         (spec_of(10), [5], 2 * 1400 + 200),
         (spec_of(10), [5, 10], 2 * 1400 + 200),
