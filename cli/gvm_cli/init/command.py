@@ -16,6 +16,7 @@ from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_checks.plan.volume import volume_warnings
 from gvm_cli.checking import check_job
 from gvm_cli.files import replace_file
+from gvm_cli.init.budget import check_budget
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
 from gvm_cli.init.plan import DEFAULT_DATASET, DataOptions, DataPlan, RewardPlan
@@ -45,6 +46,10 @@ def init(
     gpu: Annotated[
         str, typer.Option(help=f"Their type: {', '.join(GPUS)}. Default: this machine's, or else {DEFAULT_GPU}.")
     ] = "",
+    gpu_hours: Annotated[
+        float | None,
+        typer.Option(help="A budget: fewer iterations, then a smaller batch, until gvm plan is within it."),
+    ] = None,
     host_memory: Annotated[
         str, typer.Option(help="Memory of each node, such as 32Gi. Default: this machine's, or else 4 times its GPUs'.")
     ] = "",
@@ -106,6 +111,7 @@ def init(
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
         check_option(reward, answer_parts)
         check_method(algorithm, baseline)
+        check_budget(gpu_hours, gpus)
         machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
         policy.verdict()  # refuses a model before its data are read
         options = DataOptions(
@@ -144,6 +150,7 @@ def init(
             lora=lora,
             response_tokens=response_tokens,
             max_response_tokens=max_response_tokens,
+            gpu_hours=gpu_hours,
         )
         plan = with_token_counts(recipe, tokenizer)
         text, sizes = sized_job(replace(recipe, data=plan), machine)
@@ -192,7 +199,7 @@ def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequen
     source = "" if plan.lengths else " (not checked)"
     answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
     typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
-    for note in (reward.note, *plan.notes, plan.evaluation_note, *sizes):
+    for note in (reward.note, *plan.notes, *sizes):
         typer.echo(printable(note))
 
 

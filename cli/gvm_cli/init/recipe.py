@@ -31,12 +31,17 @@ class Recipe:
     """The response limit, if the user has chosen one."""
     response_tokens: int | None = None
     """The mean length of a response, if the user knows it."""
+    gpu_hours: float | None = None
+    batch: int | None = None
+    max_iterations: int | None = None
+    """The user's budget, and what it leaves of the usual batch and length."""
 
 
 def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     """A complete job for CPUs. One for GPUs has the smallest layout, and so the defaults of GPUs."""
     prompt_tokens, num_prompts = prompt_limit(recipe.model, recipe.data, has_gpus=num_gpus > 0)
     data, reward, one_gpu = recipe.data, recipe.reward, {"nvidia.com/gpu": 1} if num_gpus else None
+    batch, num_iterations = _batch_and_length(recipe, num_gpus, num_prompts)
     fields: Fields = {
         "model.path": recipe.model.path,
         "model.dtype": "bfloat16" if not num_gpus and needs_bfloat16_on_cpus(recipe.model.config) else None,
@@ -61,9 +66,10 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "learner.resources.limits": one_gpu,
         "algorithm.name": recipe.algorithm or None,
         "algorithm.baseline": recipe.baseline or None,
-        **_budget(recipe, num_gpus, num_prompts),
+        "algorithm.maxIterations": num_iterations,
+        "algorithm.samplesPerIteration": batch,
         "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
-        **_evaluation(recipe, num_gpus),
+        "evaluation.datasets": [_held_out(recipe, num_gpus, batch)] if data.num_held_out else [],
     }
     return {path: value for path, value in fields.items() if value is not None}
 
@@ -81,31 +87,31 @@ def _response_limit(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> int:
     return chosen
 
 
-def _budget(recipe: Recipe, num_gpus: int, num_rows: int) -> Fields:
+def _batch_and_length(recipe: Recipe, num_gpus: int, num_rows: int) -> tuple[int, int]:
     """More GPUs get larger batches, which shorten the share of the wait for the longest response.
 
     On small data, at most half of the prompts are sampled in an iteration, so that the allocation has a choice.
     """
-    wanted = min(num_gpus, 4) * (512 if recipe.model.thinks else 1024) or 128
+    wanted = recipe.batch or min(num_gpus, 4) * (512 if recipe.model.thinks else 1024) or 128
     width, num_usable = 1 if recipe.algorithm == "raftpp" else GROUP, num_rows - num_rows // 10  # more may be too long
     num_samples = min(wanted, max(1, width * num_usable // 2))
     most_iterations = 10 * math.floor(_MAX_SAMPLES_PER_PROMPT * max(1, num_rows) / num_samples / 10)
-    return {
-        "algorithm.maxIterations": min(90, most_iterations) if num_gpus else 20,
-        "algorithm.samplesPerIteration": num_samples,
-    }
+    return num_samples, recipe.max_iterations or (min(90, most_iterations) if num_gpus else 20)
 
 
-def _evaluation(recipe: Recipe, num_gpus: int) -> Fields:
-    """On GPUs it samples, because greedy accuracy hides a loss of diversity."""
+def _held_out(recipe: Recipe, num_gpus: int, batch: int) -> Fields:
+    """On GPUs it samples, because greedy accuracy hides a loss of diversity.
+
+    It repeats prompts only as far as an iteration has as many samples, so that a run can afford to evaluate often.
+    """
     data = recipe.data
-    if not data.num_held_out:
-        return {"evaluation.datasets": []}
     held_out: Fields = {"name": "heldout"}
     if data.evaluation_split:
-        held_out |= {"split": data.evaluation_split, "holdOut": data.num_held_out}
+        held_out |= {"split": data.evaluation_split}
+    if data.evaluation_split or recipe.gpu_hours:
+        held_out |= {"holdOut": data.num_held_out}
     if num_gpus:
-        num_samples = 4 if data.num_held_out > 125 else 16
-        held_out |= {"temperature": 1.0, "samples": num_samples}
-        held_out |= {} if recipe.reward.is_own else {"passAt": [num_samples]}
-    return {"evaluation.everyIterations": 10 if num_gpus else None, "evaluation.datasets": [held_out]}
+        held_out |= {"temperature": 1.0}
+        if (num_samples := min(4 if data.num_held_out > 125 else 16, batch // data.num_held_out)) > 1:
+            held_out |= {"samples": num_samples} | ({} if recipe.reward.is_own else {"passAt": [num_samples]})
+    return held_out

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from operator import attrgetter
 
 from gvm_api.job_file.small_data import fitted
@@ -17,6 +18,7 @@ from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.resources import disk_requests, grace_period, sized_resources
 from gvm_checks.plan.workload import Assumptions, default_assumptions
+from gvm_cli.init.budget import within_budget
 from gvm_cli.init.job_text import job_of, job_text
 from gvm_cli.init.lengths import mean_prompt_tokens, prompt_limit
 from gvm_cli.init.recipe import Recipe, recipe_fields
@@ -32,16 +34,19 @@ _UNLIMITED = 2**60
 _PROCESS_MEMORIES = (PROCESS_MEMORY, PROCESS_MEMORY // 2, PROCESS_MEMORY // 4, 0)
 """The allowance for a process is not measured, so it shrinks before a job is refused."""
 
+type _Sized = tuple[Recipe, Fields, list[str]]
+"""The recipe as it fits the budget, the job's fields, and notes."""
+
 
 def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
     """The text of the job file, and the lines that explain it.
 
     Raises:
-        ValueError: nothing fits, and the message says what would. Or the mean length of a response is invalid.
+        ValueError: nothing fits the GPUs or the budget, and the message says what would. Or an option is invalid.
     """
     _check_response_tokens(recipe, machine)
     recipe = replace(recipe, lora=recipe.lora or recipe.model.needs_adapter)
-    fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
+    recipe, fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
     spec = job_of(fields).spec
     sized_for = {
         remembered.GPU: None if machine.problem else machine.gpu,
@@ -49,7 +54,7 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
         remembered.RESPONSE_TOKENS: recipe.response_tokens,
     }
     annotations = {key: str(value) for key, value in sized_for.items() if value and machine.num_gpus}
-    return job_text(fields, annotations), [*_budget_notes(recipe, spec, machine), *notes]
+    return job_text(fields, annotations), [*_recipe_notes(recipe, spec, machine), *notes]
 
 
 def _as_it_runs(fields: Fields, recipe: Recipe) -> GVMTrainingJob:
@@ -58,12 +63,12 @@ def _as_it_runs(fields: Fields, recipe: Recipe) -> GVMTrainingJob:
     return job.model_copy(update={"spec": fitted(job.spec, recipe.data.num_prompts)})
 
 
-def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
+def _on_cpus(recipe: Recipe, machine: Machine) -> _Sized:
     fields = recipe_fields(recipe, 0)
     try:
         shape = recipe.model.shape()
     except ValueError as error:
-        return fields, [f"Its memory is not known: {error}. Check it with gvm plan."]
+        return recipe, fields, [f"Its memory is not known: {error}. Check it with gvm plan."]
     if shape.details.unmeasured_factor and shape.details.can_recompute:
         fields |= {"learner.gradientCheckpointing": True}
     spec = _as_it_runs(fields, recipe).spec
@@ -82,28 +87,38 @@ def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
         note += f" Warning: it may run out, and needs at least {least}. --lora or a smaller model needs less."
     learner, server = disk_requests(spec, shape, downloaded=recipe.model.downloaded_bytes(shape))
     fields |= lean | {"learner.resources.requests": learner, "rollout.resources.requests": server}
-    return fields, [note, *unmeasured_remarks(spec, shape)]
+    return recipe, fields, [note, *unmeasured_remarks(spec, shape)]
 
 
-def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
-    if machine.problem:
-        advice = "Check it with gvm doctor. --lora saves memory, and --gpu sizes it for another machine."
-        return _unsized_job(recipe, machine, f"{machine.problem}. {advice}")
+def _on_gpus(recipe: Recipe, machine: Machine) -> _Sized:
     try:
         shape = recipe.model.shape()
     except ValueError as error:
         return _unsized_job(recipe, machine, f"{error}. Check it with gvm plan before you run it.")
+    if machine.problem:
+        advice = "Check it with gvm doctor. --lora saves memory, and --gpu sizes it for another machine."
+        recipe, unsized, notes = _unsized_job(recipe, machine, f"{machine.problem}. {advice}")
+        return recipe, unsized, [*notes, *unmeasured_remarks(job_of(unsized).spec, shape)]
     for process_memory in _PROCESS_MEMORIES:
         tighter = replace(machine, process_memory=process_memory)
         if fields := _first_that_fits(recipe, shape, tighter):
-            return fields, list(_layout_notes(recipe, fields, shape, tighter))
+            if recipe.gpu_hours:
+                lay_out = partial(_first_that_fits, shape=shape, machine=tighter)
+                price = partial(_gpu_hours, recipe, shape=shape, machine=tighter)
+                recipe, fields = within_budget(recipe, fields, lay_out=lay_out, price=price)
+            return recipe, fields, list(_layout_notes(recipe, fields, shape, tighter))
     raise ValueError(_nothing_fits(recipe, shape, machine))
 
 
-def _unsized_job(recipe: Recipe, machine: Machine, explanation: str) -> tuple[Fields, list[str]]:
+def _unsized_job(recipe: Recipe, machine: Machine, explanation: str) -> _Sized:
+    if recipe.gpu_hours:
+        raise ValueError(
+            f"--gpu-hours {recipe.gpu_hours:g} needs an estimate, so remove it to get an unsized job. There is none: "
+            f"{explanation}"
+        )
     fields = recipe_fields(recipe, machine.num_gpus)
     note = f"The job is unsized, and may not fit its GPUs: {explanation}"
-    return fields | unsized_layout(job_of(fields), machine), [note]
+    return recipe, fields | unsized_layout(job_of(fields), machine), [note]
 
 
 def _variants(recipe: Recipe) -> Iterator[Recipe]:
@@ -129,6 +144,11 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
             resources = sized_resources(spec, shape, downloaded=downloaded, per_process=machine.process_memory)
             return fields | layout | resources | grace_period(spec, shape, machine.gpu, assumed)
     return None
+
+
+def _gpu_hours(recipe: Recipe, fields: Fields, *, shape: ModelShape, machine: Machine) -> float:
+    job = _as_it_runs(fields, recipe)
+    return estimate(job, shape, machine.gpu, _assumptions(recipe, job.spec)).gpu_hours
 
 
 def _assumptions(recipe: Recipe, spec: JobSpec) -> Assumptions:
@@ -204,6 +224,12 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
         f"This assumes prompts of {assumed.prompt_tokens:,} tokens and responses of {assumed.response_tokens:,}"
         f"{'' if recipe.response_tokens else ' (give their mean with --response-tokens)'}."
     )
+    if recipe.gpu_hours:
+        num_updates = spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration
+        yield (
+            f"Its {num_updates} updates fit --gpu-hours {recipe.gpu_hours:g} by the most likely figure, which leaves "
+            "out start-up, judging and checkpoints. To enforce a limit, set runPolicy.activeDeadlineSeconds."
+        )
     yield from _cheaper_fleet(recipe, job, shape, machine)
     yield from unmeasured_remarks(spec, shape)
 
@@ -222,8 +248,10 @@ def _cheaper_fleet(recipe: Recipe, job: GVMTrainingJob, shape: ModelShape, machi
             yield f"With --gpus {machine.num_gpus} it would cost {saved:.0%} less, and take {time:.1f} times as long."
 
 
-def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[str]:
+def _recipe_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[str]:
     algorithm, data = spec.algorithm, recipe.data
+    if data.evaluation_note:
+        yield data.evaluation_note
     num_samples = max(1, round(algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt))
     total = algorithm.max_iterations * num_samples / max(1, data.num_prompts)
     name = algorithm.name + (", a fitted baseline" if algorithm.fits_baseline else "")
