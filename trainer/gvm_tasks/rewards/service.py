@@ -41,7 +41,7 @@ class HttpReward:
         self._headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"} | headers
         self._tls = httpx2.create_ssl_context()
         self._idle: list[httpx2.AsyncClient] = []
-        """Idle clients with one connection each, because httpx2's overhead is quadratic in the size of a pool."""
+        """Idle clients with one connection each, because a pool looks at all its connections for each request."""
 
     async def __call__(self, completion: str, answer: Any, context: Context) -> Any:
         """Score one completion. Raises CallError if the request fails."""
