@@ -19,6 +19,8 @@ _MARGINS = re.compile(rf"^(?:{_SPACE})+|(?:{_SPACE}|[.,;，；。]|(?<= )(?:or|a
 _NEXT_SENTENCE = re.compile(r"(?<!\b[A-Z])(?<!\b[A-Z][a-z])[.?] +(?=[A-Z][a-z]+ )")
 LABELLED = re.compile(r"(?:\\text\{)?\(?(?:\\text\{)?([A-J])\}?[).:]\s*\}?\s*(?!.*\b[A-J]\b)([^\s}].*)")
 """A letter with its value, as in "(B) 12"."""
+_REMARK = re.compile(r"(?:is|was|seems|must|should|would|as|because|since|which) ")
+_TOKEN = re.compile(r"[\d.]*\d|\\?[^\W\d]+|[^\s.,{}]")
 _LETTER = re.compile(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*")
 
 type Comparison = Callable[[str, str], bool]
@@ -37,10 +39,11 @@ class RightChoice(NamedTuple):
     ) -> bool:
         """Whether a response `gives` its value or its letter, and none of the response's readings names another."""
         letters = {self.letter, self.letter.upper()}
-        is_named = any(map(gives, {self.answer, self.value, *letters, f"{self.letter}. {self.value}"})) or any(
-            letter in letters and any(is_equal(each, value) for each in (letter, self.value, self.answer))
-            for letter, value in map(letter_and_value, readings)
-        )
+        stated = [value for letter, value in map(letter_and_value, readings) if letter in letters]
+        own = {*letters, self.value, letter_and_value(self.answer)[1]}
+        is_named = any(is_equal(each, value) for value in stated for each in own)
+        if not is_named and (not stated or any(_goes_with(self.value, value) for value in stated)):  # not "B. 99"
+            is_named = any(map(gives, {self.answer, self.value, *letters, f"{self.letter}. {self.value}"}))
         return is_named and not any(self._names_other(reading, is_spelt, is_equal) for reading in readings)
 
     def _names_other(self, reading: str, is_spelt: Comparison, is_equal: Comparison) -> bool:
@@ -101,6 +104,14 @@ def right_choice(texts: Sequence[str], answer: str, comparisons: Sequence[Compar
 def trimmed(value: str) -> str:
     """A value without the spacing, dollar signs and punctuation that separate it from the next choice."""
     return _MARGINS.sub("", value)
+
+
+def _goes_with(value: str, text: str) -> bool:
+    """Whether the text after a letter only adds or drops words of its value, or goes on as in "(B) is correct"."""
+    spaced = (" ".join(["", *_TOKEN.findall(each.replace(r"\text", "").casefold()), ""]) for each in (value, text))
+    shorter, longer = sorted(spaced, key=len)
+    is_restated = shorter in longer and all(map(str.isalpha, longer.replace(shorter, " ", 1).split()))
+    return is_restated or _REMARK.match(text) is not None
 
 
 def _runs(labels: Sequence[re.Match[str]]) -> Iterator[list[re.Match[str]]]:

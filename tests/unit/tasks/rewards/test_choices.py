@@ -44,6 +44,7 @@ def test_math_accepts_the_right_choice_in_each_form_and_no_other(values, layout,
         assert boxed(question, each, answer) == 1, each
     for each in (*wrong, unoffered, f"{wrong[0]}. {right[1]}", f"({right[0]}) {wrong[1]}", f"{right[0]}, {wrong[0]}"):
         assert boxed(question, each, answer) == 0, each
+    assert boxed(question, f"{right[0]}. {unoffered}", answer) == 0
 
 
 @given(WORDS, LAYOUTS, st.booleans(), st.data())
@@ -81,10 +82,11 @@ def test_only_what_the_question_settles_is_accepted(question, answer, accepted, 
             "3 + 4?\nA. 6\nB. 7\nC. 8",
             ["B", "7", "(B)", "B. 7"],
             ["B", "7", "(B)", "B. 7", "(B) 7"],
-            ["A", "8", "B. 8", "C. 7", "A or B", "A, B", "7 or 8", "B. 7 or 8"],
+            ["A", "8", "B. 8", "C. 7", "A or B", "A, B", "7 or 8", "B. 7 or 8", "B. 99", "(B) -7", "B. 7 or 9"],
         ),
         ("Half?\nA. $\\frac12$\nB. 2", ["A", "0.5"], ["A", r"\frac12", r"A. $\frac12$"], ["B", "2", "A. 2"]),
         ("Blood?\nA. B\nB. A\nC. AB\nD. O", ["C", "AB"], ["C", "AB", "C. AB"], ["A", "B", "O", "A or B", "C. O"]),
+        ("Half?\nA. one half\nB. two", ["A. 1/2"], ["A", "A. 1/2", "A. one half"], ["B", "A. 1/3"]),
         ("Which?\nA. O\nB. A", ["B"], ["B"], ["A", "O"]),
     ],
 )
@@ -92,6 +94,27 @@ def test_both_rewards_follow_one_rule(question, answers, accepted, rejected):
     for answer in answers:
         assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted, answer
         assert [each for each in (*accepted, *rejected) if ExactReward(offers=[question])(each, answer)] == accepted
+
+
+@pytest.mark.parametrize(
+    ("value", "accepted", "rejected"),
+    [
+        (
+            "7",
+            ["B. 7 apples", "B. x=7", "(B) is correct", "(B) because 3 and 4 make 7"],
+            ["B. 7.5", "(B) 99, as shown"],
+        ),
+        ("7 cm", ["B. 7", r"B. 7 \text{ cm}"], ["B. 7 m", "B. 9 cm"]),
+        ("$x^2+1$", ["B. 1+x^2"], ["B. x^3", "B. x", "B. x^2-1", "B. x^1+2"]),
+        (
+            "It rises over time",
+            ["B. It rises", r"\text{B. it rises over time.}"],
+            ["B. It falls over time", "B. Paris"],
+        ),
+    ],
+)
+def test_the_right_letter_counts_unless_another_value_follows_it(value, accepted, rejected):
+    assert [each for each in (*accepted, *rejected) if boxed(f"Which?\nA. 6\nB. {value}", each, "B")] == accepted
 
 
 def test_a_label_inside_a_choice_begins_no_list():
