@@ -105,7 +105,7 @@ class _Forwarder:
         if allocator.ready and allocator.desired:  # also after the end, if cleanupPolicy keeps it
             return ""
         if status.phase in TERMINAL:
-            raise _NoPageError(f"job {self.name} has ended ({status.phase}), and its live page with it; use {report}")
+            raise _NoPageError(f"job {self.name} has ended ({status.heading}), and its page with it; use {report}")
         if status.phase == "Suspended" and job["spec"].get("suspend"):  # and not by a queue
             raise _NoPageError(f"job {self.name} is suspended; set spec.suspend: false, or use {report}")
         return f"job {self.name} is {status.phase}: {status.message}".removesuffix(": ")

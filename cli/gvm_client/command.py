@@ -174,9 +174,7 @@ class _Records:
             lines = [json.dumps(record) for record in self._job.metrics()]
         except JobError as error:
             if status.phase == "Succeeded" and not expires:
-                raise JobError(
-                    f"job {self._job.name} has succeeded, but its records cannot be read: {error}"
-                ) from error
+                raise JobError(f"job {self._job.name} has ended, but its records cannot be read: {error}") from error
             warn([f"the records cannot be read now: {error}"])
             return
         for line in lines:

@@ -118,7 +118,6 @@ def _requests() -> panels.Lines:
 
 def _jobs() -> panels.Table:
     kind = f"max by (namespace, job, policy, algorithm, model) ({JOBS.of('gvm_job_info')})"
-    phase = f"({JOBS.newest('gvm_job_phase', 'namespace', 'job', 'phase')} == 1)"
     frame = Frame(
         "Jobs",
         "All jobs with their phase. A job's name opens its training dashboard.",
@@ -130,7 +129,7 @@ def _jobs() -> panels.Table:
     names = ("namespace", "job", "phase", "algorithm", "policy", "model")
     table = rows(
         frame,
-        Query(f"{phase} * on (namespace, job) group_left (policy, algorithm, model) {kind}"),
+        Query(f"{JOBS.headings()} * on (namespace, job) group_left (policy, algorithm, model) {kind}"),
         columns={name: name for name in names},
         drop=("Value",),
     )

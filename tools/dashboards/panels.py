@@ -41,6 +41,7 @@ PHASE_COLORS = {
     "Suspended": "purple",
     "Succeeded": "blue",
     "Failed": "red",
+    "Collapsed": "orange",
 }
 
 Steps = Sequence[tuple[float | None, str]]

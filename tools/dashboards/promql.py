@@ -52,6 +52,13 @@ class Scope:
         """A gauge."""
         return f"max{_by(by)}({self.of(metric, *where)})"
 
+    def headings(self) -> str:
+        """1 for each job, with its `JobStatus.heading` in the label `phase`."""
+        phase = f"{self.newest('gvm_job_phase', *EACH_JOB, 'phase')} == 1"
+        ended = self.newest("gvm_job_phase", *EACH_JOB, where=('phase="Succeeded"',))
+        collapsed = f"{ended} * {self.newest('gvm_job_collapsed', *EACH_JOB)} == 1"
+        return f'(label_replace({collapsed}, "phase", "Collapsed", "", "") or on (namespace, job) {phase})'
+
     def total(self, metric: str, *by: str) -> str:
         """A gauge, summed over processes or jobs."""
         return f"sum{_by(by)}({self.of(metric)})"

@@ -64,15 +64,13 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
         left = _first_unfinished([_numbered_path(base, n) for n in reversed(numbers_of_job)])
         remark = f" (to train it further with its own settings: gvm resume {newest} --set algorithm.maxIterations=N)"
         remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
-        how = "has no good model" if status.has_ended_without_model else "succeeded"
-        return Choice(path=beside, resumes=False, why=f", next to {newest}, which {how}{remark}")
+        return Choice(path=beside, resumes=False, why=f", next to {newest}, which {_outcome(status)}{remark}")
     if not _has_trained(newest) and (changed := _changes_before_training(job, job_to_resume(newest))):
         lock(newest).close()
         fields = ", ".join(change.field for change in changed)
         why = f", next to {newest}, which had no iteration yet, because the job file changed ({one_line(fields, 200)})"
         return Choice(path=beside, resumes=False, why=why)
-    how = "failed" if status.phase == "Failed" else "was interrupted"
-    return Choice(path=newest, resumes=True, why=f", which {how}")
+    return Choice(path=newest, resumes=True, why=f", which {_outcome(status)}")
 
 
 def find_run(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Path | None:
@@ -105,8 +103,13 @@ def choose_to_continue(path: Path, *, job: GVMTrainingJob) -> Choice:
         raise InvalidJobError([SpecError("metadata.name", "cannot change while a run continues", "change it back")])
     if not run.find_checkpoints() and (status.has_finished or run.final_model.exists()):
         raise InvalidJobError([SpecError(str(path), "has no checkpoint left", "start a new run from its model")])
-    how = {"Succeeded": "succeeded", "Failed": "failed"}.get(status.phase, "was interrupted")
-    return Choice(path=path, resumes=True, why=f", which {how}")
+    return Choice(path=path, resumes=True, why=f", which {_outcome(status)}")
+
+
+def _outcome(status: JobStatus) -> str:
+    if status.has_ended_without_model:
+        return "has no good model"
+    return status.heading.lower() if status.phase in TERMINAL else "was interrupted"
 
 
 def _first_unfinished(run_dirs: Sequence[Path]) -> Path | None:

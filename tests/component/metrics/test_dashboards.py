@@ -339,3 +339,27 @@ def test_promtool_accepts_the_page_s_prometheus_yml(tmp_path: Path) -> None:
     done = subprocess.run(["promtool", "check", "config", str(file)], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     assert config["scrape_configs"][0]["honor_labels"] is True
+
+
+@NEEDS_PROMTOOL
+def test_a_job_that_has_collapsed_is_not_headed_succeeded(tmp_path: Path) -> None:
+    jobs = {  # its phase, whether it has collapsed, and its heading
+        "good": ("Succeeded", 0, "Succeeded"),
+        "kept": ("Succeeded", 1, "Collapsed"),
+        "ruined": ("Failed", 1, "Failed"),
+        "goes-on": ("Running", 1, "Running"),
+    }
+    series, expected = {}, []
+    for job, (phase, has_collapsed, heading) in jobs.items():
+        labels = f'namespace="n", job="{job}"'
+        series[f"gvm_job_collapsed{{{labels}}}"] = has_collapsed
+        for each in ("Running", "Succeeded", "Failed"):
+            series[f'gvm_job_phase{{{labels}, phase="{each}"}}'] = int(each == phase)
+        expected.append({"labels": f'{{{labels}, phase="{heading}"}}', "value": 1})
+    test = {
+        "input_series": [{"series": name, "values": str(value)} for name, value in series.items()],
+        "promql_expr_test": [{"expr": Scope('namespace="n"').headings(), "eval_time": "0m", "exp_samples": expected}],
+    }
+    (file := tmp_path / "test.yaml").write_text(yaml.safe_dump({"tests": [test]}))
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done.stdout + done.stderr

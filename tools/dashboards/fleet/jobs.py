@@ -48,7 +48,7 @@ def counts() -> tuple[panels.Number, ...]:
 def by_phase(width: int) -> panels.Lines:
     """Number of jobs in each phase."""
     says = "Number of jobs in each phase. Normal: few are waiting, and not for long."
-    phases = f"sum by (phase) ({JOBS.newest('gvm_job_phase', *EACH_JOB, 'phase')})"
+    phases = f"sum by (phase) ({JOBS.headings()} or 0 * {JOBS.newest('gvm_job_phase', *EACH_JOB, 'phase')})"
     frame = Frame("Jobs by phase", says, panels.COUNT, width=width, none=NO_OPERATOR)
     panel = stacked(frame, Query(phases, "{{phase}}"))
     for phase, color in PHASE_COLORS.items():
@@ -65,7 +65,6 @@ def _count(phases: tuple[str, ...], title: str, says: str, color: str) -> panels
 def every_job() -> panels.Table:
     """A table of all jobs."""
     kind = f"max by (namespace, job, policy, algorithm, model) ({JOBS.of('gvm_job_info')})"
-    phase = f"({JOBS.newest('gvm_job_phase', *EACH_JOB, 'phase')} == 1)"
     ran = JOBS.newest("gvm_job_start_time_seconds", *EACH_JOB)
     ended = JOBS.newest("gvm_job_completion_time_seconds", *EACH_JOB)
     frame = Frame(
@@ -94,7 +93,7 @@ def every_job() -> panels.Table:
     }
     table = rows(
         frame,
-        Query(f"{phase} * on (namespace, job) group_left (policy, algorithm, model) {kind}"),
+        Query(f"{JOBS.headings()} * on (namespace, job) group_left (policy, algorithm, model) {kind}"),
         Query(JOBS.newest("gvm_job_iteration", *EACH_JOB)),
         Query(JOBS.newest("gvm_job_max_iterations", *EACH_JOB)),
         Query(JOBS.newest("gvm_job_accuracy", *EACH_JOB)),
@@ -112,10 +111,8 @@ def every_job() -> panels.Table:
 def phases() -> panels.States:
     """Each job's phase over time."""
     texts = {number: (phase, color) for number, (phase, color) in enumerate(PHASE_COLORS.items(), start=1)}
-    numbered = (
-        f"{number} * {JOBS.newest('gvm_job_phase', *EACH_JOB, 'phase', where=(f'phase={chr(34)}{phase}{chr(34)}',))}"
-        for number, (phase, _) in texts.items()
-    )
+    numbers = (f'label_replace(vector({at}), "phase", "{phase}", "", "")' for at, (phase, _) in texts.items())
+    numbered = f"{JOBS.headings()} * on (phase) group_left () ({' or '.join(numbers)})"
     frame = Frame(
         "Phases",
         "Phase of each job over time. Normal: little yellow (no node) and light blue (starting). A long range "
@@ -125,7 +122,7 @@ def phases() -> panels.States:
         height=9,
         none=NO_OPERATOR,
     )
-    return states(frame, Query(f"sum by (namespace, job) ({' or '.join(numbered)})", JOB_NAME), texts=texts)
+    return states(frame, Query(f"sum by (namespace, job) ({numbered})", JOB_NAME), texts=texts)
 
 
 def waiting() -> panels.Table:

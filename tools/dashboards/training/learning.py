@@ -47,7 +47,7 @@ def _baseline() -> panels.Number:
 
 
 def _phase() -> panels.Number:
-    reported = f"{JOB.newest('gvm_job_phase', 'phase')} == 1"
+    reported = f"max by (phase) {JOB.headings()}"
     seen = f'label_replace(0 * {JOB.newest("gvm_iteration")} + 1, "phase", "Running", "", "")'
     says = (
         "The job's phase according to the operator. Without an operator (a run on one machine) it is Running while "

@@ -16,7 +16,7 @@ from cluster_in_memory import new_job
 
 from gvm_api.load import InvalidJobError, load_job, validate_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import NO_GOOD_MODEL, Condition, JobProgress, JobStatus, Phase, RoleStatus
+from gvm_api.status import COLLAPSED, NO_GOOD_MODEL, Condition, JobProgress, JobStatus, Phase, RoleStatus
 from gvm_cli.records import local_runs
 
 
@@ -67,6 +67,15 @@ def test_a_run_that_has_finished_without_a_good_model_is_not_resumed(tmp_path: P
     assert why(tmp_path / "a") == ", which failed", "it crashed before it had one"
     local_runs.write_status(tmp_path / "a", status.model_copy(update={"conditions": (failed,)}))
     assert f"next to {tmp_path / 'a'}, which has no good model" in why(tmp_path / "a")
+
+
+def test_a_run_that_has_collapsed_is_not_said_to_have_succeeded(tmp_path: Path) -> None:
+    make_run(base := tmp_path / "a", None)
+    (base / "checkpoints/iteration-000001").mkdir(parents=True)
+    finding = Condition(type="Learning", status="False", reason=COLLAPSED, last_transition_time="2026-01-01T00:00:00Z")
+    local_runs.write_status(base, JobStatus(phase="Succeeded", conditions=(finding,)))
+    assert f"next to {base}, which collapsed" in why(base)
+    assert local_runs.choose_to_continue(base, job=job_with()).why == ", which collapsed"
 
 
 def why(base: Path, *, fresh: bool = False) -> str:
