@@ -16,11 +16,6 @@ _PER_CHOICE = 48
 """Bytes for each expert that a token is sent to: its weight, and the indices that sort the tokens."""
 
 
-def kept_per_token(shape: ModelShape, *, value_bytes: int, length: int, on_gpu: bool = True) -> int:
-    """Bytes that the model's largest layer keeps for one token of a sequence of this length."""
-    return max(size for _, size in kept_by_kind(shape, value_bytes=value_bytes, length=length, on_gpu=on_gpu))
-
-
 def kept_by_kind(shape: ModelShape, *, value_bytes: int, length: int, on_gpu: bool = True) -> list[tuple[int, int]]:
     """For each kind of layer that the model has: their number, and the bytes that one of them keeps for a token.
 

@@ -11,11 +11,12 @@ import pytest
 import torch
 from image_models import KINDS, write_image_model, write_rows
 from layer_costs import Work, as_on_a_gpu, saved_by_layer
+from planned_memory import kept_per_token
 from token_batches import collate_tokens
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import JobSpec, LoraSpec
-from gvm_checks.plan.activations import backward_per_token, kept_by_kind, kept_per_token
+from gvm_checks.plan.activations import backward_per_token, kept_by_kind
 from gvm_checks.plan.cpus import estimate_on_cpus
 from gvm_checks.plan.layer_details import LayerDetails
 from gvm_checks.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape

@@ -6,10 +6,10 @@ import sys
 import pytest
 import torch
 from layer_costs import saved_by_layer
+from planned_memory import kept_per_token
 from tests.support.real_shapes import SHAPES
 from transformers import AutoConfig, AutoModelForCausalLM
 
-from gvm_checks.plan.activations import kept_per_token
 from gvm_checks.plan.model_shape import model_shape
 from gvm_trainer.engine.model import kernels
 
