@@ -14,6 +14,7 @@ import json
 import re
 import shlex
 import threading
+import time
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -200,6 +201,18 @@ def test_progress_of_the_stage_and_the_run_is_shown(run: Run, open_page: Open) -
         learner.say(phase="Succeeded", iteration=16)
         expect(page, "#stage", "Done")
         expect(page, "#time-left", "took 1 min 2 s")
+
+
+def test_a_run_that_waits_has_no_estimate(run: Run, open_page: Open) -> None:
+    run.fill(2)
+    with run.served(), Learner(run) as learner:
+        learner.say(stage="main", iteration=2)
+        page = open_page()
+        expect(page, "#time-left", "left")
+        with (run.folder / "metrics.jsonl").open("a") as file:
+            file.write(json.dumps(metrics_line(3) | {"time": time.time() - 300}) + "\n")
+        playwright_api.expect(page.locator("#time-left")).to_be_hidden()
+        assert page.inner_text("#phase") == "Running"
 
 
 def test_before_the_first_iteration_the_page_says_what_it_waits_for(run: Run, open_page: Open) -> None:

@@ -40,7 +40,8 @@ def metrics_line(iteration: int) -> dict[str, Any]:
     seconds = {stage: 1.0 + at / 10 for at, stage in enumerate(STAGES)} | {"total": 16.0}
     evaluated = {"heldout": {"accuracy": 0.5 + iteration / 40, "num_prompts": 256, "samples": 2}}
     shared = {"iteration": iteration, "step": 4 * iteration, "seconds": seconds}
-    shared |= {"time": 1.8e9 + 16 * iteration, "elapsed_seconds": 30.0 + 16 * iteration}
+    shared |= {"time": 4e9 + 16 * iteration}  # in the future, so that the run has not waited since
+    shared |= {"elapsed_seconds": 30.0 + 16 * iteration}
     shared |= {"eval": evaluated if iteration % 4 == 0 else None}
     if iteration == 0:
         return shared

@@ -356,7 +356,7 @@ def test_with_json_standard_output_is_the_metrics_and_nothing_else(tmp_path: Pat
     assert done.returncode == 0, done.stderr
     assert lines
     assert all(metrics == METRICS for metrics in lines), done.stdout
-    assert "the learner restarts from its last checkpoint" in done.stderr
+    assert re.search(r"the learner restarts from its last checkpoint(?! in \d)", done.stderr), "a delay would go stale"
     assert re.search(LIVE_PAGE, done.stderr)
     assert "training samples" in done.stderr
     assert "runs/a/report.html" in done.stderr

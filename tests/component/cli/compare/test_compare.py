@@ -17,7 +17,7 @@ from gvm_cli.compare.costs import from_totals
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.page import comparison_plots, render
 from gvm_cli.compare.tables import caption, coarse_remarks, remarks, result_table, run_table
-from gvm_cli.compare.verdicts import verdicts
+from gvm_cli.compare.verdicts import times, verdicts
 from gvm_cli.records.figures import total_samples, total_tokens
 
 Curve = list[tuple[float, float]]
@@ -411,3 +411,7 @@ def test_no_interval_of_three_seeds_is_wider_than_the_scale(tmp_path) -> None:
     comparison = compare_groups(groups_of(tmp_path, uniform=ending_at(0.4, 0.5, 0.6), gvm=ending_at(0.9, 0.5, 0.1)))
 
     assert [row[3] for row in result_table(comparison)[1:]] == ["50.0% ± 24.8", "50.0% [90.0, 50.0 and 10.0]"]
+
+
+def test_a_ratio_that_rounds_to_one_is_neither_fewer_nor_more() -> None:
+    assert [times(1.004), times(0.996), times(1.01)] == ["about as many", "about as many", "1.01 times fewer"]

@@ -25,6 +25,11 @@ def test_it_counts_the_restarts(tmp_path):
     )
 
 
+def test_it_has_the_duration_that_page_and_report_give(tmp_path):
+    line = IterationRecord.model_validate({"iteration": 1, "elapsed_seconds": 45, "seconds": {"total": 8}})
+    assert rows_of(write_graded_run(tmp_path, [0, 1]), [line])["time, memory"].startswith("45.0 s in all, 8.0 s in")
+
+
 def test_it_has_nine_rows_at_most_however_many_sets_there_are(tmp_path):
     rows = rows_of(write_graded_run(tmp_path, [-8, -6, -4], sets=("test", "b", "c")))
     assert len(rows) == 9
