@@ -121,12 +121,8 @@ def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: i
     for number in (n for n, name in job_names.items() if name is None and n > after):
         file = RunDirectory(_numbered_path(base, number)).job
         fault = "is not a job file" if file.exists() else "is missing"
-        raise InvalidJobError(
-            [
-                f"{file}: {fault}, so it is unclear whether the run there can be resumed; "
-                "copy the run's own job file to this place to resume it, or start anew with gvm run FILE --new"
-            ]
-        )
+        fix = "copy the run's own job file to this place to resume it, or start anew with gvm run FILE --new"
+        raise InvalidJobError([f"{file}: {fault}, so it is unclear whether the run there can be resumed; {fix}"])
 
 
 def _holds_run(run_dir: Path) -> bool:
