@@ -234,7 +234,8 @@ def _changing() -> str:
     return (
         f"{head}\n\n- At any time: {always}.\n"
         f"- While the job is suspended: the [pod settings](#pod-settings), {suspended}.\n"
-        f"- With `gvm resume` or `gvm run --resume`: all of the above, {resumed}. `gvm resume` also changes "
+        f"- With `gvm resume` or `gvm run --resume`: all of the above, {resumed}, "
+        "`spec.rollout.maxResponseTokens` and `spec.algorithm.klCoefficient`. `gvm resume` also changes "
         "`spec.learner.learningRate`. In a cluster, the volume stays."
     )
 

@@ -211,7 +211,7 @@ class JobProgress(Contract):
         """
         changed = self.model_copy(update={name: _rounded(value) for name, value in figures.items()})
         summary = f"{changed.iteration}/{changed.max_iterations}" if changed.max_iterations else ""
-        if (sft := changed.sft) is not None and sft.step < sft.max_steps:
+        if (sft := changed.sft) is not None and (sft.step < sft.max_steps or not changed.max_iterations):
             summary = f"sft {sft.step}/{sft.max_steps}"
         reduction = changed.realised_variance_reduction
         ratio = None if reduction is None else round(1 - reduction, 4)

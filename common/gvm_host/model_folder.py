@@ -217,5 +217,5 @@ def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
         f"spec.{section}.maxResponseTokens",
         f"with dataset.maxPromptTokens {spec.dataset.max_prompt_tokens}, sequences can have {spec.longest_sequence} "
         f"tokens, but {supported}",
-        "lower one of them",
+        "lower one of them, or if the model's card allows YaRN, add its rope_scaling to a copy of that config.json",
     )

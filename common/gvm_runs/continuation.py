@@ -14,12 +14,13 @@ from gvm_api.load import InvalidJobError, one_line
 from gvm_api.migrations.continuing import is_succession
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.affects import Affects
+from gvm_runs.adjustments import is_adjustable, is_asked_for
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.cadence import Cadence
 from gvm_runs.history import History, changes_text, learning_changes
 from gvm_runs.inputs import RunInputs
 from gvm_runs.models import RunModels
-from gvm_runs.rewind import LEARNING_RATE, may_change_rate, run_arguments
+from gvm_runs.rewind import run_arguments
 from gvm_runs.verdicts.early_stop import stop_reason
 from gvm_runs.verdicts.good_models import GoodModels
 
@@ -31,7 +32,7 @@ def length_obstacle(spec: JobSpec, *, iteration: int, name: str) -> SpecError | 
     """An error unless the job has more iterations than the run `name` has done."""
     if (most := spec.algorithm.max_iterations) > iteration:
         return None
-    fix = f"raise it, e.g. with --set algorithm.maxIterations={2 * iteration}"
+    fix = f"raise it, e.g. with --set algorithm.maxIterations={2 * iteration or 20}"
     return SpecError("spec.algorithm.maxIterations", f"is {most}, and {name} has done {iteration}", fix)
 
 
@@ -97,16 +98,23 @@ def check_settings(job: GVMTrainingJob, run: RunDirectory) -> None:
     except InvalidJobError:  # the checkpoints have their own copies, which are compared when they are loaded
         return
     changes = [change for change in differences(started, job.spec) if change.affects is Affects.LEARNING]
-    if not (changes := [each for each in changes if each.field != LEARNING_RATE or not may_change_rate(job)]):
+    if not (changes := [each for each in changes if not is_asked_for(job, each.field)]):
         check_fits(job.spec, started)
         return
     resume = f"gvm resume {run_arguments(job, run)}"
     ways = [f"to continue it as it was: {resume} {' '.join(_setting(each.field, each.before) for each in changes)}"]
-    if [change.field for change in changes] == [LEARNING_RATE]:
-        ways.append(f"to continue at the new rate: {resume} {_setting(LEARNING_RATE, changes[0].now)}")
+    if all(is_adjustable(change.field) for change in changes):
+        ways.append(f"to continue with what is new: {resume} {' '.join(_setting(c.field, c.now) for c in changes)}")
+    else:
+        ways.append(f"to train its model with other settings, {route_through_export(run_arguments(job, run))}")
     ways.append(f"to start anew, {_ways_to_start_anew(job, run)}")
     found = one_line(", ".join(f"{change.field} {change.values}" for change in changes), 300)
     raise SpecError(changes[0].field, f"the job would continue a run that has {found}", "; ".join(ways))
+
+
+def route_through_export(arguments: str) -> str:
+    """How to go on from a run's model with settings that the run cannot take. `arguments` name the run."""
+    return f"write it with gvm export {arguments} FOLDER, and make that the model.path of a new run"
 
 
 def _setting(field: str, value: object) -> str:
@@ -145,7 +153,7 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
         raise end
     fix = f"to start anew, {_ways_to_start_anew(job, run)}"
     if before.training == inputs.training:
-        setting = "evaluation.stop=null" if has_stopped else f"algorithm.maxIterations={2 * iteration}"
+        setting = "evaluation.stop=null" if has_stopped else f"algorithm.maxIterations={2 * iteration or 20}"
         fix += f"; to continue that run, use gvm resume {run_arguments(job, run)} --set {setting}"
     reason = f"{end.reason}, so nothing would be trained with what has changed ({one_line(differences, 300)})"
     raise SpecError(end.field, reason, fix)

@@ -84,6 +84,11 @@ class History:
         return [*(period.job for period in self.earlier), self.job]
 
     @property
+    def first_trained(self) -> GVMTrainingJob:
+        """The job of iteration 1."""
+        return next((period.job for period in self.earlier if period.last_iteration), self.job)
+
+    @property
     def switches(self) -> tuple[Switch, ...]:
         """The changes of settings for learning, in their order."""
         pairs = zip(self.earlier, self.jobs[1:], strict=True)

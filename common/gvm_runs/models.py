@@ -83,7 +83,9 @@ class RunModels:
         if not (why := self.good.why_none_is_good(self.iterations)):
             return ""
         fix = "train again with gvm resume --iteration 0 and a lower learner.learningRate"
-        if self.good.lack_of_update:
+        if not self.spec.algorithm.max_iterations:
+            fix = "start a new run with a lower sft.learningRate or other examples"
+        elif self.good.lack_of_update:
             fix = "correct that and train again"
         return f"the run has no good model, because {why}; {fix}, or ask for the final model by name"
 

@@ -1,6 +1,6 @@
-"""The requests of `gvm resume`, to go back or to change the rate, which reach the learner as annotations of the job.
+"""The request of `gvm resume` to go back, which reaches the learner as an annotation of the job.
 
-They stay on the job. The ID of a request to go back tells a restarted learner that the run has already gone back.
+It stays on the job. Its ID tells a restarted learner that the run has already gone back.
 """
 
 import shlex
@@ -15,10 +15,6 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_runs.directory import RunDirectory
 
 ANNOTATION = "gvm.rlhflow.dev/rewind"
-LEARNING_RATE = "spec.learner.learningRate"
-"""The one setting for learning that `gvm resume` may change."""
-RATE_ANNOTATION = "gvm.rlhflow.dev/learning-rate"
-"""The rate that `gvm resume` has asked for. Without it, a job with another rate is not taken to continue the run."""
 
 
 class Rewind(Contract):
@@ -73,27 +69,6 @@ def annotation_of(job: GVMTrainingJob, key: str = ANNOTATION) -> str:
     """The text of the job's request. Empty if it has none."""
     annotations = (job.metadata.model_extra or {}).get("annotations")
     return str(annotations.get(key) or "") if isinstance(annotations, dict) else ""
-
-
-def requests_of(job: GVMTrainingJob) -> dict[str, str]:
-    """The job's annotations that its learner reads."""
-    return {key: text for key in (ANNOTATION, RATE_ANNOTATION) if (text := annotation_of(job, key))}
-
-
-def rate_request(job: GVMTrainingJob) -> dict[str, str]:
-    """The annotation that lets a run continue at the job's learning rate."""
-    return {RATE_ANNOTATION: repr(job.spec.learner.learning_rate)}
-
-
-def asking_for_its_rate(job: GVMTrainingJob) -> GVMTrainingJob:
-    """A recorded job with its `rate_request`."""
-    metadata = job.metadata.model_copy(update={"annotations": requests_of(job) | rate_request(job)})
-    return job.model_copy(update={"metadata": metadata})
-
-
-def may_change_rate(job: GVMTrainingJob) -> bool:
-    """Whether `gvm resume` has asked for the job's learning rate."""
-    return bool(annotation_of(job)) or rate_request(job).items() <= requests_of(job).items()
 
 
 def due_rewind(job: GVMTrainingJob, run: RunDirectory) -> Rewind | None:

@@ -21,7 +21,7 @@ from gvm_api.load import validate_job
 from gvm_api.spec import KIND
 from gvm_cli.records.run import read_run
 from gvm_operator.children.defaults import JobDefaults
-from gvm_runs.rewind import rate_request
+from gvm_runs.adjustments import LEARNING_RATE, requests_for
 
 CLAIM = ("PersistentVolumeClaim", "default", "a-run")
 RATE, LENGTH = "learner.learningRate", "algorithm.maxIterations"
@@ -55,7 +55,9 @@ class User:
     def apply(self):
         job = new_job(**self.spec)
         if self.is_resumed:
-            job["metadata"]["annotations"] = rate_request(validate_job(new_job(**self.started or self.spec)))
+            job["metadata"]["annotations"] = requests_for(
+                validate_job(new_job(**self.started or self.spec)), [LEARNING_RATE]
+            )
         self.cluster.apply(job)
         self.started = self.started or copy.deepcopy(self.spec)
         self.operator.run(4)
@@ -168,7 +170,7 @@ def test_a_corrected_job_on_a_finished_run_fails_and_the_ways_on_work():
     user.apply_again({RATE: 0.01})
     refusal = user.finish()
     assert "a run that has spec.learner.learningRate 0.03, not 0.01" in refusal
-    assert "at the new rate: gvm resume a -n default --set learner.learningRate=0.01" in refusal
+    assert "with what is new: gvm resume a -n default --set learner.learningRate=0.01" in refusal
     user.resume()
     assert "to continue that run, use gvm resume a -n default --set algorithm.maxIterations=2" in user.finish()
     user.resume({LENGTH: 2})

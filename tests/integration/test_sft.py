@@ -119,6 +119,20 @@ def test_examples_that_join_an_evaluation_set_later_count_as_trained_on(tmp_path
     assert [line.scores["heldout"].num_in_training for line in RUN.read_metrics().records] == [0, 0, 3]
 
 
+def test_a_job_of_sft_alone_succeeds_exports_and_can_be_trained_further(whole, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_project({"algorithm.maxIterations": 0})
+    succeed("run", "job.yaml")
+    after_sft = RunDirectory(whole[0] / RUN.path).checkpoint(0) / "model"
+    torch.testing.assert_close(project.read_weights(RUN.final_model), project.read_weights(after_sft))
+    succeed("export", RUN.path, "model")
+    card = Path("model/README.md").read_text()
+    assert ("Checkpoint: the result of SFT" in card, "reinforcement" in card) == (True, False)
+    succeed("eval", RUN.path, "--model", "checkpoints/final")
+    succeed("resume", RUN.path, "--set", "algorithm.maxIterations=2")
+    torch.testing.assert_close(results()[0], whole[2][0], rtol=0, atol=0)
+
+
 def test_the_servers_get_the_model_before_and_after_under_different_versions(whole):
     folder, outcome, (_, (figures, _, _)) = whole
     assert project.are_equal(outcome.weights[phase.VERSION_BEFORE_SFT], project.read_weights(folder / "base"))

@@ -290,7 +290,7 @@ BAD: list[tuple[Changes, str, str]] = [
     (UNIFORM | {"spec/dataset/imageField": "image", "spec/algorithm": TAUGHT}, "spec", "does not work with images"),
     ({"spec/sft/steps": 1, "spec/dataset/imageField": "image"}, "spec", "does not work with images"),
     ({"spec/sft": {"steps": 1, "dataset": {"path": "a", "imageField": "image"}}}, "spec", "does not work with images"),
-    ({"spec/sft/steps": 1, "spec/environment/agent": "a:b"}, "spec", "does not work with environment"),
+    ({"spec/algorithm/maxIterations": 0}, "spec", "0 trains nothing"),
     (
         {
             "spec/sft": {"steps": 1, "dataset": {"path": "a"}},

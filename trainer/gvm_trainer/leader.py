@@ -11,6 +11,8 @@ from gvm_api.cost import Prices
 from gvm_api.job_file.small_data import fitted
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.continuation import history_to_resume
+from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import RunInputs
 from gvm_runs.pins import RunPins
 from gvm_tasks.environments.base import Environment
@@ -187,6 +189,9 @@ async def _open_method(
     known_rates = await setup.known_rates(reporter)
     with as_invalid_input():
         estimator = build_estimator(setup.spec, prices)
+        if setup.checkpoints.next_iteration > 1:  # Adam remembers the scale of the gradients, so a new limit keeps it
+            first = history_to_resume(setup.job, RunDirectory(setup.settings.run_dir)).first_trained
+            estimator = replace(estimator, response_length=first.spec.rollout.max_response_tokens)
     schedule, schedule_parts = build_schedule(
         setup.spec,
         estimator,

@@ -32,7 +32,7 @@ from gvm_runs.rewind import run_arguments
 from gvm_runs.verdicts.early_stop import default_model
 from gvm_runs.verdicts.judgement import findings
 from gvm_tasks.environments.base import Environment
-from gvm_tasks.environments.choice import open_environment
+from gvm_tasks.environments.choice import episode_tools, open_environment
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source
 from gvm_tasks.prompts.row_record import RowRecord
 from gvm_tasks.rewards import Verifier
@@ -127,9 +127,12 @@ class LeaderSetup:
             restored = None if had_checkpoint else self.checkpoints.latest()
             if restored is not None and _has_other_prompts(restored, data.inputs):  # it has come from the mirror
                 rows, data = await self._check_inputs(held_out)
-            if rows is not None:
+        if rows is not None:
+            describe = partial(episode_tools, spec, self.tokenizer)
+            tools = await self._when_available(describe, "the environment", "EnvironmentWorking")
+            async with self._startup.reporting(self.peers.allocator):
                 with as_invalid_input():
-                    encoder = example_tokenizer(spec, self.tokenizer, self.training)
+                    encoder = example_tokenizer(spec, self.tokenizer, self.training, tools)
                     examples = await asyncio.to_thread(self._examples, rows, encoder)
         if not RunDirectory(run_dir).find_checkpoints():  # a resumed run records its job once it has loaded one
             self.records.keep_history(self.job)

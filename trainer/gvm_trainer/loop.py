@@ -199,8 +199,9 @@ class TrainingLoop:
         reporter, batch = self.reporter, self.reward_watch.reported(batch)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
         rejections = await asyncio.to_thread(self.reward_watch.rejections, batch)
-        line = line.model_copy(update={"rejections": rejections, "task": self.guard.task})
-        if not scores and self.guard.wants_evaluation(state, line):
+        task = state.earlier_tasks.pop(state.iteration, self.guard.task)
+        line = line.model_copy(update={"rejections": rejections, "task": task})
+        if not scores and (self.evaluator.has_other_set(state) or self.guard.wants_evaluation(state, line)):
             line = line.model_copy(update={"eval": await self._evaluate(state)})
         cadence = Cadence.measured(self.spec, [*reporter.pacing, reporter.with_times(line, state)])
         is_saved = state.best_iteration == state.iteration or cadence.checkpoints_after(state.iteration)

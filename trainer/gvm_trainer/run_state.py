@@ -21,6 +21,8 @@ class RunState:
     iteration: int = 0
     """Number of iterations that have been trained."""
     open: OpenIterations = field(default_factory=OpenIterations)
+    earlier_tasks: dict[int, str | None] = field(default_factory=dict)
+    """`IterationRecord.task` of the iterations that were sampled before the run resumed, perhaps with another limit."""
     sft: SftRecord | None = None
     """The supervised steps so far. Only known until the run resumes after an iteration."""
     samples_total: int = 0

@@ -803,8 +803,8 @@ spec:
                     - token
                   maxIterations:
                     type: integer
-                    description: Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers.
-                    minimum: 1
+                    description: 'Number of iterations, each of which samples responses and updates the model. 0: only `sft`.'
+                    minimum: 0
                   samplesPerIteration:
                     type: integer
                     description: 'The batch: responses that are sampled in each iteration. Unset: 128 without GPUs and 512 with them, or what promptsPerIteration and allocation.samplesPerPrompt give, if
@@ -823,10 +823,9 @@ spec:
                     minimum: 1
                   weights:
                     type: string
-                    description: 'prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in Dr. GRPO; this is the objective whose variance the allocation
-                      minimises. sequence_mean: every response is divided by its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper''s code. With loss
-                      gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it. With policy gvm_auto, the loss is divided by the tokens that were sampled instead of maxResponseTokens,
-                      as in TRL.'
+                    description: 'prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by the run''s first maxResponseTokens, as in Dr. GRPO. sequence_mean: every response
+                      is divided by its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper''s code. With loss gspo, prompt_mean is read as sequence_mean,
+                      because GSPO is defined with it. With policy gvm_auto, the loss is divided by the tokens that were sampled instead of maxResponseTokens, as in TRL.'
                     enum:
                     - prompt_mean
                     - sequence_mean
@@ -2509,8 +2508,8 @@ spec:
               message: sft does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.sft.dataset.imageField)&&size(self.sft.dataset.imageField)!=0)'
               message: sft does not work with images; remove imageField
-            - rule: '!(has(self.sft)&&has(self.environment))'
-              message: sft learns single responses, so it does not work with environment; remove one of them
+            - rule: '!(has(self.algorithm.maxIterations)&&self.algorithm.maxIterations==0&&!(has(self.sft)))'
+              message: algorithm.maxIterations 0 trains nothing; raise it, or add sft
             - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.systemPrompt)||has(s.promptTemplate)||has(s.rewards)&&size(s.rewards) > 0))'
               message: sft.dataset does not work with dataset.sources that have their own templates or rewards; remove it, and give the sources a column of responses
             - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||has(self.dataset.sources)&&self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)!=0))'

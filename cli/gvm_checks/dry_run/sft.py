@@ -4,6 +4,7 @@ import itertools
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from gvm_api.spec import JobSpec
@@ -16,6 +17,7 @@ from gvm_checks.dry_run.tokenizer import num_embeddings, weights_folder
 from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.environments.hosted import EpisodeTools
 from gvm_tasks.prompts.file_checks import is_here
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_tasks.rewards import Verifier
@@ -51,11 +53,12 @@ async def try_sft(
         say(Finding("step", _READING, READING_SECONDS))
 
     renew_deadline()
+    tools = None if tokenizer is None else await _episode_tools(request, tokenizer)
     try:
-        if tokenizer is None:
+        if tokenizer is None or tools is None:
             summary, rest = _untokenised(spec, say, renew_deadline)
         else:
-            summary, rest = _tokenised(spec, tokenizer, say, renew_deadline)
+            summary, rest = _tokenised(spec, tokenizer, tools, say, renew_deadline)
         responses = list(itertools.islice(rest, _MOST_JUDGED))
     except ValueError as error:
         say(Finding.of(error))
@@ -68,6 +71,20 @@ async def try_sft(
         say(Finding("untried", "the reward on the examples of spec.sft, of which it could judge none"))
 
 
+async def _episode_tools(request: Request, tokenizer: PreTrainedTokenizerBase) -> EpisodeTools | None:
+    """None if the environment cannot be loaded here, for which `try_episodes` has given the reason."""
+    if request.spec.environment is None:
+        return {}
+    if not request.has_code or find_spec("trl") is None:
+        return None
+    from gvm_tasks.environments.choice import episode_tools  # needs transformers
+
+    try:
+        return await episode_tools(request.spec, tokenizer)
+    except ValueError:
+        return None
+
+
 async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable[str], say: _Say) -> tuple[int, int]:
     """Returns how many responses were judged, and how many of those were rejected."""
     num_judged, rejected, failed, failure = 0, [], [], ""
@@ -78,7 +95,8 @@ async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable
             if (prompt.rewards or spec.reward.deciding_first)[0] == part.name
             and (prompt.answer != "" or not spec.dataset.sets[row.source].answer_field)
         ]
-        if not asked or part.name not in loaded:
+        # Other rewards may read an episode's state, which no example has.
+        if not asked or part.name not in loaded or (spec.environment and not part.is_built_in):
             continue
         if part.scope == "group":
             say(Finding("untried", f"{part.function} on the examples of spec.sft, because it compares a group"))
@@ -106,7 +124,8 @@ def _untokenised(spec: JobSpec, say: _Say, on_progress: OnProgress) -> tuple[str
     problems = read_problems(spec, is_wanted=is_here)
     rows = worked_rows(spec, problems.training, problems.evaluation, on_progress=on_progress)
     _report_rows(spec, rows, rows.warnings, say)
-    say(Finding("untried", "the lengths of the examples of spec.sft, because there is no tokenizer"))
+    lacking = "the tokenizer or the environment is not here" if spec.environment else "there is no tokenizer"
+    say(Finding("untried", f"the lengths of the examples of spec.sft, because {lacking}"))
     used, writer = rows.places[: rows.sft.steps * rows.sft.batch_size], Writer(spec)
 
     def as_sampled(row: WorkedRow) -> _Response:
@@ -118,7 +137,7 @@ def _untokenised(spec: JobSpec, say: _Say, on_progress: OnProgress) -> tuple[str
 
 
 def _tokenised(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, say: _Say, on_progress: OnProgress
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, tools: EpisodeTools, say: _Say, on_progress: OnProgress
 ) -> tuple[str, Iterator[_Response]]:
     # These need transformers.
     from gvm_tasks.prompts.lazy_prompts import rendered_prompt
@@ -131,7 +150,7 @@ def _tokenised(
     training, held_out = prompts_of(read_problems(spec, is_wanted=is_here), tokenizer)
     examples = choose_examples(
         read_examples(spec, training, held_out, on_progress=on_progress),
-        example_tokenizer(spec, tokenizer, training),
+        example_tokenizer(spec, tokenizer, training, tools),
         num_vocab=num_embeddings(spec.model, tokenizer),
         max_tokens=_MOST_TOKENS,
         on_progress=on_progress,

@@ -48,6 +48,7 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
     manifest["spec"]["evaluation"] = {"datasets": sets, **_manifest(job.spec.evaluation, "metric")}
     manifest["spec"].get("allocation", {}).pop("knownRates", None)  # unused, and their source may be gone
     manifest["spec"].pop("sft", None)  # likewise
+    manifest["spec"].get("algorithm", {}).pop("maxIterations", None)  # 0 would need sft
     return validate_job(manifest)
 
 

@@ -13,6 +13,7 @@ from gvm_api.job_file.copies import keys_in, public
 from gvm_api.job_models import JobModel, as_written
 from gvm_api.keys import HIDDEN, SHORTEST_KEY
 from gvm_api.spec import DataSpec, JobSpec
+from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_cli.export.base import Base, source_job
 from gvm_cli.export.writing import Format
@@ -98,7 +99,7 @@ def model_card(
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
         _code_block(yaml_format.dump_quoted(public(_prompts(spec))), "yaml"),
-        *(["## Use", _code_block(program, "python")] if program else []),
+        *_use(spec, program),
         "## Sampling",
         " ".join(notes),
         "## Evaluation",
@@ -128,7 +129,8 @@ def _training_facts(
 ) -> Iterator[str]:
     role = f"the {chosen.role} checkpoint, " if chosen.role else ""
     when = f"after iteration {chosen.iteration}" if chosen.iteration else "before the first iteration"
-    yield f"Checkpoint: {role}{when} of {spec.algorithm.max_iterations}"
+    most = spec.algorithm.max_iterations
+    yield f"Checkpoint: {role}{when} of {most}" if most else "Checkpoint: the result of SFT"
     if (sft := spec.sft) is not None:
         data = ", ".join(map(_data, [sft.dataset] if sft.dataset else spec.dataset.sets))
         facts = [data, f"learning rate {sft.learning_rate:g}", sft_summary(lines, with_scores=False)]
@@ -151,7 +153,23 @@ def _training_facts(
     yield f"KL coefficient: {spec.algorithm.kl_coefficient:g}"
     yield f"Responses: up to {spec.rollout.max_response_tokens:,} tokens, at temperature {spec.rollout.temperature:g}"
     if spec.environment is not None:
-        yield "Episodes: of several turns, with tools or an agent, which are not part of this model"
+        yield f"Episodes: of several turns, with {_environment(spec.environment)}, which this model does not contain"
+
+
+def _environment(environment: EnvironmentSpec) -> str:
+    named = {"agent": environment.agent, "class": environment.class_}
+    parts = [f"the {kind} {_code(name)}" for kind, name in named.items() if name]
+    if tools := environment.tools:
+        parts.append(f"the {'tools' if len(tools) > 1 else 'tool'} {', '.join(map(_code, tools))}")
+    return " and ".join(parts)
+
+
+def _use(spec: JobSpec, program: str) -> list[str]:
+    """No program can repeat an episode without the user's code."""
+    if spec.environment is None:
+        return ["## Use", _code_block(program, "python")] if program else []
+    serve = "Serve it behind an OpenAI-compatible endpoint, as with `vllm serve`"
+    return ["## Use", f"{serve}, and run it with {_environment(spec.environment)}, as in training."]
 
 
 def _starting_adapter(run: RunDirectory) -> Iterator[str]:
@@ -230,7 +248,7 @@ def evaluation(
             initial = score_before_sft(records, data.name)
             if 0 in values and initial is not None and initial.value(metric) is not None:
                 parts.append(f"{initial.value(metric):.3f} before SFT")
-            parts += [f"{values[0]:.3f} {start_label(records)}"] if 0 in values else []
+            parts += [f"{values[0]:.3f} {start_label(records)}"] if 0 in values and chosen.iteration else []
             # A choice by one metric favours the other one too.
             is_best = chosen.role in ("best", "best good") and index == 0
             if difference := change(run, records, data.name, chosen.iteration, metric=metric, is_best=is_best):

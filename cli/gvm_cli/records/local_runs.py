@@ -3,6 +3,7 @@
 import fcntl
 import json
 import re
+import shlex
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children import manifests
+from gvm_runs.adjustments import is_adjustable
+from gvm_runs.continuation import route_through_export
 from gvm_runs.directory import RunDirectory, replace_file
 from gvm_runs.models import RunModels
 
@@ -181,11 +184,16 @@ def lock(run_dir: Path) -> IO[str]:
 
 
 def check_same_job(
-    job: GVMTrainingJob, run_dir: Path, is_allowed: Callable[[Change], bool] = lambda _: False
+    job: GVMTrainingJob,
+    run_dir: Path,
+    is_allowed: Callable[[Change], bool] = lambda _: False,
+    *,
+    is_recorded_job: bool = False,
 ) -> GVMTrainingJob:
     """Check that the job has not changed since the run started, except for its length. Returns the job to resume.
 
     `is_allowed` says whether a change may be made all the same, such as a new path for the same input.
+    `is_recorded_job` says that the job comes from `gvm resume`, and not from a file.
 
     Raises:
         InvalidJobError: the spec differs. The message has one line per field.
@@ -195,7 +203,7 @@ def check_same_job(
         SpecError(
             change.field,
             f"{_difference(change)} in {run_dir}, which would be resumed",
-            f"change it back, continue with gvm resume {run_dir}, or start anew with gvm run FILE --new",
+            _ways_on(change, shlex.quote(str(run_dir)), is_recorded_job=is_recorded_job),
         )
         for change in changes(job, recorded)
         if not is_allowed(change)
@@ -208,6 +216,16 @@ def check_same_job(
     except SpecError as error:
         raise InvalidJobError([error]) from error
     return continued
+
+
+def _ways_on(change: Change, run: str, *, is_recorded_job: bool) -> str:
+    other = f"to train its model with the new value, {route_through_export(run)}"
+    if is_recorded_job:
+        return f"a run cannot change this, so leave out that --set; {other}"
+    if is_adjustable(change.field):
+        setting = f"{change.field.removeprefix('spec.')}={as_in_job(change.now)}"
+        other = f"to continue with the file's value, give gvm resume --set {setting}"
+    return f"change it back, continue with gvm resume {run}, or start anew with gvm run FILE --new; {other}"
 
 
 def _difference(change: Change) -> str:

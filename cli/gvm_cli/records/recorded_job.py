@@ -7,7 +7,7 @@ from pathlib import Path
 
 import typer
 
-from gvm_api.job_file.overrides import override_warnings
+from gvm_api.job_file.overrides import override_warnings, with_larger_micro_batch
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.terminal import printable, warn
@@ -24,11 +24,11 @@ def with_changes(job: GVMTrainingJob, overrides: Sequence[str] | None) -> GVMTra
     recorded = job.model_dump(mode="json", exclude_none=True, exclude={"status"})
     if job.spec.learner.resources.num_gpus == job.spec.learner.processes_per_node:  # also if their number changes
         del recorded["spec"]["learner"]["processesPerNode"]
-    changed = with_overrides(recorded, overrides or ())
+    changed, raised = with_larger_micro_batch(with_overrides(recorded, overrides or ()), overrides or ())
     tolerated = _problems(recorded)
     if problems := [problem for problem in _problems(changed) if problem not in tolerated]:
         raise InvalidJobError(problems)
-    warn(override_warnings(overrides or ()))
+    warn([*override_warnings(overrides or ()), *raised])
     return validate_job(changed, is_recorded=True)
 
 

@@ -66,7 +66,7 @@ def _facts(run: Run) -> str:
     facts = [
         f"model {spec.model.path}",
         f"data {spec.dataset.paths}",
-        f"algorithm {spec.algorithm.name}",
+        f"algorithm {spec.algorithm.name}" if spec.algorithm.max_iterations else "SFT alone",
         f"seed {spec.algorithm.seed}",
         f"job started {run.status.start_time}" if run.status and run.status.start_time else "",
     ]

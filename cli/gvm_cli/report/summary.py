@@ -20,6 +20,7 @@ from gvm_runs.figures.intervals import score_estimate
 from gvm_runs.figures.sft import sft_summary
 from gvm_runs.figures.summary import source_shares, unchanged_message
 from gvm_runs.figures.unjudged import reward_caveat
+from gvm_runs.verdicts.relevant import with_current_reward
 
 Compared = Mapping[str, BeforeAndAfter]
 """By evaluation set."""
@@ -29,6 +30,8 @@ NONE: Compared = MappingProxyType({})
 def headline(run: Run, compared: Compared = NONE) -> str:
     """What the iterations achieved, and then what `sft` had achieved before them."""
     sft = sft_summary(run.lines)
+    if not run.job.spec.algorithm.max_iterations:
+        return f"Supervised fine-tuning (SFT) alone: {sft}."
     remark = f" Supervised fine-tuning (SFT) came first, and is part of that time: {sft}." if sft else ""
     return _achievement(run, compared) + remark
 
@@ -73,16 +76,19 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
         before, *later = (FORMATS[metric].value(value) for _, _, value in scored)
         remark = _change(compared.get(name), metric) if later else "measured once"
         shown.append((f"{scored[-1][1].label(metric)}, {name}", " → ".join([before, *later[-1:]]), remark))
-    rewarded = [line for line in since_code_change(run.lines) if line.iteration > 0]
+    rewarded = with_current_reward([line for line in since_code_change(run.lines) if line.iteration > 0])
     about_reward = reward_caveat([*rewarded[:1], *rewarded[-1:]]) or (
         "estimate for the whole data set" if has_estimated_reward(rewarded) else "mean of the training samples"
     )
+    if rewarded and len(rewarded) < len(run.trained):
+        about_reward += f", from iteration {rewarded[0].iteration:,} on"
     lengths = [line.response_tokens_mean for line in run.trained if line.response_tokens_mean is not None]
     courses = (("reward", reward_curve(rewarded), ".3g", about_reward), ("response length", lengths, ",.0f", "tokens"))
     for name, values, form, remark in courses:
         if values:
             shown.append((name, " → ".join(format(value, form) for value in [values[0], *values[1:][-1:]]), remark))
     done = f"{len(run.trained):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}"
+    done = done if run.job.spec.algorithm.max_iterations else "SFT alone"
     return [*shown, ("wall time", duration(or_nan(run.lines[-1].elapsed_seconds)), done)]
 
 

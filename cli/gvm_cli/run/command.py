@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from gvm_api.errors import RetiredError
-from gvm_api.job_file.changes import Change, as_in_job
+from gvm_api.job_file.changes import Change, as_in_job, differences
 from gvm_api.job_file.resolution import kept_settings
 from gvm_api.load import InvalidJobError, one_line, recorded_manifest, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
@@ -37,13 +37,14 @@ from gvm_cli.run.resuming import (
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, new_console, printable, warn
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
+from gvm_runs.adjustments import asking_for, is_adjustable, limit_warnings
 from gvm_runs.continuation import length_obstacle
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.summary import unchanged_message
 from gvm_runs.inputs import pins_of_run
 from gvm_runs.models import RunModels
 from gvm_runs.pins import NEW_RUN
-from gvm_runs.rewind import LEARNING_RATE, asking_for_its_rate, due_rewind
+from gvm_runs.rewind import due_rewind
 from gvm_runs.verdicts.early_stop import recorded_stop_message
 
 
@@ -116,7 +117,7 @@ def run_job(
     warnings: list[str],
     *,
     is_asked_to_resume: bool,
-    may_change_rate: bool = False,
+    is_recorded_job: bool = False,
     is_new: bool = False,
     is_repeatable: bool = True,
     static: bool = False,
@@ -126,6 +127,7 @@ def run_job(
     """Check the job, and run it in the chosen directory. `warnings` are those about its file.
 
     `is_new` is `--new`. `is_repeatable` is False if the same command would not continue the run after an interruption.
+    `is_recorded_job` says that the job comes from the run's record, as for `gvm resume`, and not from a file.
     """
     if not chosen.resumes:
         refuse_unknown_keys(job)
@@ -137,7 +139,8 @@ def run_job(
             local_runs.check_same_job(
                 written,
                 chosen.path,
-                lambda change: change.affects is not Affects.LEARNING or change.field == LEARNING_RATE,
+                lambda change: change.affects is not Affects.LEARNING or is_adjustable(change.field),
+                is_recorded_job=is_recorded_job,
             )
     files = RunDirectory(chosen.path)
     pins = pins_of_run(files) or NEW_RUN
@@ -162,12 +165,12 @@ def run_job(
             with exit_on_problems():
                 check_request(job, files)
                 job = check_same_inputs(
-                    job, files, is_asked_to_resume=is_asked_to_resume, may_change_rate=may_change_rate
+                    job, files, is_asked_to_resume=is_asked_to_resume, is_recorded_job=is_recorded_job
                 )
             _check_checkpoints(job, chosen.path)
-            if job.spec.learner.learning_rate != files.read_job().spec.learner.learning_rate:
-                job = asking_for_its_rate(job)
-            warnings += _check_length(job, files)
+            before = files.read_job().spec
+            job = asking_for(job, (change.field for change in differences(before, job.spec)))
+            warnings += [*_check_length(job, files), *limit_warnings(job.spec, before)]
         warn([*warnings, *remarks])
         again = SAME_COMMAND if is_repeatable else plain_resume(files)
         with recording_request(job, files):

@@ -179,7 +179,7 @@ class Display:
         if status.phase == "Starting" and (progress is None or progress.stage in ("", "resuming", "first sync")):
             log = RunDirectory(self.run_dir).log(f"{names.LEARNER}-0")
             return startup_step(progress, log, is_colocated=self.spec is not None and self.spec.rollout.colocate)
-        if progress is None or not progress.max_iterations or not progress.stage:
+        if progress is None or not progress.stage:
             return status.phase.lower()
         fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} % done"
         stage = stage_name(progress.stage) + fraction
@@ -187,6 +187,8 @@ class Display:
             return f"SFT {progress.sft.text}" if progress.stage == "sft" else f"SFT step {progress.sft.step}: {stage}"
         if not self._seen and not progress.iteration:
             return f"before training: {stage}"
+        if not progress.max_iterations:
+            return f"after SFT: {stage}"
         current = min(progress.iteration + 1, progress.max_iterations)
         return f"iteration {current}/{progress.max_iterations} {stage}"
 

@@ -21,6 +21,7 @@ from gvm_runs.figures.sft import sft_summary, start_label
 from gvm_runs.figures.unjudged import reward_caveat
 from gvm_runs.models import RunModels
 from gvm_runs.verdicts.judgement import findings
+from gvm_runs.verdicts.relevant import with_current_reward
 
 _COLUMNS = 100
 
@@ -38,11 +39,12 @@ def closing_rows(
     trained = [line for line in lines if line.iteration > 0]
     read = [f"gvm samples {run.path} --eval"] if run.find_evaluations() else []
     restarts = [f"{counted(num_restarts, 'restart')} of the learner"] if num_restarts else []
+    has_one_reward = not code_change(lines) and len(with_current_reward(trained)) == len(trained)
     rows = {
         "SFT": "\n".join([sft_summary(lines).replace(", ", "\n"), *_limits_of_other_sets(lines)]),
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in _findings(run, job.spec, lines)),
-        **(_training_rows(trained, has_one_reward=not code_change(lines)) if trained else {}),
+        **(_training_rows(trained, has_one_reward=has_one_reward) if trained else {}),
         "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
         "best checkpoint": _best(run, job.spec, lines),
@@ -139,7 +141,7 @@ def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[Iteration
     command, models = f"gvm export {run.path} my-model", RunModels(run, spec)
     if (good := models.good.default(models.iterations)) is None and models.lack_of_good_model:
         return []
-    if good is not None and (models.good.excludes_later_models or not good.iteration):
+    if good is not None and (models.good.excludes_later_models or not good.iteration) and spec.algorithm.max_iterations:
         return [f"{command}  # the {good.role} model, from iteration {good.iteration}"]
     if spec.sft is None or models.best is None or 0 not in models.iterations:
         return [command]

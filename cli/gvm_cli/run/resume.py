@@ -36,9 +36,10 @@ def resume(
     not needed. In a cluster, the job's volume is kept (storage.claimRetentionPolicy:
     Retain), and the job is created again.
 
-    Of the settings for learning, only learner.learningRate can change. With --iteration,
-    the later iterations are moved to the run's folder abandoned/. For either, a job that
-    still runs in a cluster is stopped first.
+    Of the settings for learning, only learner.learningRate, rollout.maxResponseTokens and
+    algorithm.klCoefficient can change. With --iteration, the later iterations are moved to
+    the run's folder abandoned/. For either, a job that still runs in a cluster is stopped
+    first.
 
     Example: gvm resume runs/arithmetic --set algorithm.maxIterations=40
 
@@ -70,4 +71,4 @@ def resume(
             job = deleting_later(job).added_to(job)
         with in_working_directory(run, job.spec) as moved:
             chosen = choose_to_continue(moved.path, job=job)
-            run_job(job, chosen, [], is_asked_to_resume=True, may_change_rate=True, is_repeatable=rewind is None)
+            run_job(job, chosen, [], is_asked_to_resume=True, is_recorded_job=True, is_repeatable=rewind is None)

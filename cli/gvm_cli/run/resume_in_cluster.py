@@ -13,6 +13,8 @@ from gvm_api import names, yaml_format
 from gvm_api.errors import SpecError
 from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
+from gvm_api.job_file.overrides import with_larger_micro_batch
+from gvm_api.job_file.resolution import check_server_length
 from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
@@ -29,8 +31,9 @@ from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
 from gvm_operator.decision import lost_fields
+from gvm_runs.adjustments import changes_scores, is_adjustable, limit_warnings, requests_for
 from gvm_runs.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
-from gvm_runs.rewind import LEARNING_RATE, Rewind, rate_request
+from gvm_runs.rewind import Rewind
 
 _WAIT_SECONDS = 60.0
 _CLAIM = "PersistentVolumeClaim"
@@ -126,20 +129,29 @@ def _successor(
     before = validate_job(same, is_recorded=True)
     retained = ["storage.claimRetentionPolicy=Retain"] if has_volume and _has_own_claim(before) else []
     unsuspended = ["suspend=false"] if before.spec.suspend and read_status(old).phase not in TERMINAL else []
-    new = with_overrides(same, [*unsuspended, *overrides, *retained])
+    new, raised = with_larger_micro_batch(with_overrides(same, [*unsuspended, *overrides, *retained]), overrides)
     job, status = validate_job(new), read_status(old)
     refuse_unknown_keys(job)
-    has_new_rate = job.spec.learner.learning_rate != before.spec.learner.learning_rate
-    if any(override.partition("=")[0].removeprefix("spec.") == "learner.learningRate" for override in overrides):
-        new["metadata"] = new["metadata"] | {"annotations": (metadata.get("annotations") or {}) | rate_request(job)}
-    if status.phase not in TERMINAL and not (may_stop or has_new_rate):
+    adjusted = [change.field for change in changes(job, before) if is_adjustable(change.field)]
+    # The old job may have had the value already, and have been refused for it.
+    named = (f"spec.{override.partition('=')[0].removeprefix('spec.')}" for override in overrides)
+    if requests := requests_for(job, [*adjusted, *named]):
+        new["metadata"] = new["metadata"] | {"annotations": (metadata.get("annotations") or {}) | requests}
+    if status.phase not in TERMINAL and not (may_stop or adjusted):
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
         raise InvalidJobError([f"{before.metadata.name}: is {status.phase}; {fix}"])
     _check_changes(job, before, status, has_volume=has_volume)
+    check_server_length(job.spec, before.spec)
     if error := _obstacle(job, before, status, rewind):
         raise InvalidJobError([error])
     iteration = status.progress.iteration if rewind is None else rewind.iteration
-    warn(schedule_warnings(job.spec, before.spec, iteration=iteration))
+    warn(
+        [
+            *raised,
+            *schedule_warnings(job.spec, before.spec, iteration=iteration),
+            *limit_warnings(job.spec, before.spec),
+        ]
+    )
     return new, job
 
 
@@ -151,15 +163,14 @@ def _check_changes(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatu
         if has_volume
     )
     changed = [
-        change.field for change in changes(job, before) if change.field != LEARNING_RATE and not _may_have_moved(change)
+        change.field for change in changes(job, before) if not (is_adjustable(change.field) or _may_have_moved(change))
     ]
     if status.phase == "Failed" and not status.progress.iteration:  # e.g. with a wrong path, which has to change
         changed = []
     changed += [] if is_same_run else ["the name or the volume"]
     if changed:
-        raise InvalidJobError(
-            [f"--set: {setting} cannot change while a run continues; create a new job" for setting in changed]
-        )
+        fix = f"create a new job, and set its model.path to {SCHEME}{name} or to the result of gvm export"
+        raise InvalidJobError([f"--set: {setting} cannot change while a run continues; {fix}" for setting in changed])
 
 
 def _obstacle(
@@ -179,7 +190,11 @@ def _obstacle(
         return collapse_obstacle(name) if job.spec.learner.stop_on_collapse else None
     is_scored = last.accuracy is not None or last.eval_reward is not None  # not if the learner's last report was lost
     has_stopped = before.spec.evaluation.stop and is_scored and last.iteration < before.spec.algorithm.max_iterations
-    if has_stopped and job.spec.evaluation.stop == before.spec.evaluation.stop:
+    if (
+        has_stopped
+        and job.spec.evaluation.stop == before.spec.evaluation.stop
+        and not changes_scores(job.spec, before.spec)
+    ):
         return SpecError("spec.evaluation.stop", f"has ended {name}, and would again", STOP_AGAIN)
     return None
 

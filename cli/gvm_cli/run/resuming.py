@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from gvm_api.job_file.changes import Change
+from gvm_api.job_file.changes import Change, differences
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.affects import Affects
@@ -10,10 +10,10 @@ from gvm_api.spec.job import MODEL_PATHS
 from gvm_cli.records.local_runs import changes, check_same_job, job_to_resume
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import base_of
-from gvm_runs.continuation import obstacle
+from gvm_runs.adjustments import LEARNING_RATE, changes_scores, is_adjustable
+from gvm_runs.continuation import history_to_resume, obstacle
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import ModelInput, RunInputs
-from gvm_runs.rewind import LEARNING_RATE
 from gvm_trainer.engine.learning_rate import learning_rate
 
 
@@ -24,7 +24,7 @@ def is_path_of_input(change: Change) -> bool:
 
 
 def check_same_inputs(
-    job: GVMTrainingJob, run: RunDirectory, *, is_asked_to_resume: bool, may_change_rate: bool = False
+    job: GVMTrainingJob, run: RunDirectory, *, is_asked_to_resume: bool, is_recorded_job: bool = False
 ) -> GVMTrainingJob:
     """`check_same_job`, with inputs that may have moved. Local models are compared before any server loads them.
 
@@ -42,13 +42,21 @@ def check_same_inputs(
 
     def is_allowed(change: Change) -> bool:
         if change.field == LEARNING_RATE:
-            return may_change_rate
+            return is_recorded_job
+        if is_adjustable(change.field):
+            return is_asked_to_resume or not _is_former_value(change.field, job, run)
         if change.field in MODEL_PATHS:
             return change.field in same
         # Whoever edits a job file while its old data is still there probably wants a new run.
         return is_path_of_input(change) and (is_asked_to_resume or not Path(change.before).expanduser().exists())
 
-    return check_same_job(job, run.path, is_allowed)
+    return check_same_job(job, run.path, is_allowed, is_recorded_job=is_recorded_job)
+
+
+def _is_former_value(field: str, job: GVMTrainingJob, run: RunDirectory) -> bool:
+    """Whether the run has had the job's value before. Its file has then probably been left behind, not edited."""
+    former = history_to_resume(job, run).jobs if run.find_checkpoints() else []
+    return any(all(change.field != field for change in differences(each.spec, job.spec)) for each in former)
 
 
 def _if_local(model: ModelSpec) -> ModelInput | None:
@@ -60,8 +68,8 @@ def recorded_prompts(job: GVMTrainingJob, run: RunDirectory) -> str:
     """The checksum of the run's training prompts. Empty if it has none, or if a changed field is the better reason."""
     if not run.find_checkpoints() or (recorded := RunInputs.read(run.path)) is None:
         return ""
-    fields = {change.field for change in changes(job, job_to_resume(run.path))}
-    return recorded.training if fields <= {"spec.dataset.path", LEARNING_RATE} else ""
+    fields = {change.field for change in changes(job, job_to_resume(run.path)) if not is_adjustable(change.field)}
+    return recorded.training if fields <= {"spec.dataset.path"} else ""
 
 
 def without_known_rates(job: GVMTrainingJob) -> GVMTrainingJob:
@@ -76,8 +84,9 @@ def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     Raises:
         InvalidJobError: it has reached maxIterations, or an early stop still holds.
     """
-    if (inputs := RunInputs.read(run.path)) is not None and inputs.code:
-        # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
+    # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
+    has_code = (inputs := RunInputs.read(run.path)) is not None and bool(inputs.code)
+    if has_code or changes_scores(spec, run.read_job().spec):
         spec = spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"stop": None})})
     if error := obstacle(spec, run, None, name=str(run.path)):
         raise InvalidJobError([error])

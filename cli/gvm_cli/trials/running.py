@@ -78,7 +78,8 @@ def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Map
     manifest["metadata"] = {**kept, "name": job.metadata.name[: names.MAX_JOB_NAME - len(suffix)] + suffix}
     trial_env = [{"name": name, "value": value} for name, value in {TRIAL: trial, **variables}.items()]
     storage = job.spec.storage  # the doctor asks for as much room as the job's own checkpoints take
-    num_kept = min(storage.keep_last, -(-job.spec.algorithm.max_iterations // shortest_checkpoint_interval(job.spec)))
+    num_due = -(-job.spec.algorithm.max_iterations // shortest_checkpoint_interval(job.spec))
+    num_kept = min(storage.keep_last, max(num_due, 1))
     changes: dict[str, dict[str, object]] = {
         "learner": {"env": [*job.spec.learner.env, *trial_env], "reportTo": []},
         "dataset": {"shuffle": True},

@@ -20,7 +20,7 @@ from gvm_api.job_file.changes import Change, differences
 from gvm_api.job_file.copies import is_hidden
 from gvm_api.migrations import staleness
 from gvm_api.migrations.first_release import filled_in_later
-from gvm_api.paths import section_at, value_at, with_value
+from gvm_api.paths import is_stated, section_at, value_at, with_default, with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_api.spec.affects import Affects, declared_effect
 
@@ -56,6 +56,9 @@ def resolve(written: GVMTrainingJob, record: GVMTrainingJob | None) -> GVMTraini
         spec = _taking(spec, before, "allocation.measureVariance")
     if spec.learner.resources.num_gpus != before.learner.resources.num_gpus:
         spec = _taking(spec, written.spec, "learner.processesPerNode")
+    longest = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
+    if spec.learner.micro_batch_tokens < longest and not is_stated(written.spec, "learner.microBatchTokens"):
+        spec = with_default(spec, "learner.microBatchTokens", longest)  # it has to hold a new limit
     spec = _taking(spec, before, *filled_in_later(written.spec, before))
     return written.model_copy(update={"spec": spec})
 
@@ -117,8 +120,18 @@ def kept_settings(job: GVMTrainingJob, continued: GVMTrainingJob) -> list[Change
     return [change for change in changes if not _DECIDED_BY_THE_DATA.fullmatch(change.field)]
 
 
+def check_server_length(continued: JobSpec, started: JobSpec) -> None:
+    """Raise SpecError if the job raises its limit of tokens beyond the length that it gives its servers."""
+    limit, length = continued.rollout.max_response_tokens, str(continued.rollout.engine_args.get("max-model-len"))
+    if limit > started.rollout.max_response_tokens and length.isdecimal() and int(length) <= limit:
+        reason = f"is {length}, so no response could reach the new rollout.maxResponseTokens, {limit}"
+        fix = f"raise it to {continued.longest_sequence}"
+        raise SpecError("spec.rollout.engineArgs.max-model-len", reason, fix)
+
+
 def check_fits(continued: JobSpec, started: JobSpec) -> None:
     """Raise SpecError if a recorded value does not go with what the job has changed, as overlap with gvm_paper."""
+    check_server_length(continued, started)
     tolerated = {error.problem.finding for error in defaults.conflicts(started)}
     of_sync = (
         error.at(error.field.removeprefix("spec.")) for error in staleness.refusals(continued.model_dump(mode="json"))

@@ -43,7 +43,7 @@ def _extreme_rates(spec: JobSpec) -> Iterator[str]:
 
 def _long_warmup(spec: JobSpec) -> Iterator[str]:
     warmup, num_steps = spec.learner.warmup_steps, spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration
-    if warmup > num_steps and is_stated(spec, "learner.warmupSteps"):
+    if warmup > num_steps > 0 and is_stated(spec, "learner.warmupSteps"):
         yield SpecProblem(
             "spec.learner.warmupSteps",
             f"{warmup} exceeds the run's {num_steps} optimiser steps, so it never reaches learningRate",

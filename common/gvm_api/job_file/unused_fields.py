@@ -204,7 +204,7 @@ def _roles(spec: JobSpec) -> Iterator[_UnusedFields]:
         yield _UnusedFields("learner", "zeroStage", "below 2 in bfloat16, where stage 2 is used", "write zeroStage: 2")
     if spec.learner.reduce_once_per_update and stage > 1:
         yield _UnusedFields("learner", "reduceOncePerUpdate", "with zeroStage 3, or with a single process")
-    if spec.learner.warmup_steps >= spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration:
+    if spec.learner.warmup_steps >= spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration > 0:
         yield _UnusedFields(
             "learner", "learningRateSchedule", "because the run ends during the warm-up", "lower warmupSteps"
         )

@@ -55,8 +55,8 @@ class AlgorithmSpec(SpecPart):
     weighted by their measured gradient norms. It also works with one sample per prompt. Unset: weighted with policy
     gvm_auto, if rollout.maxResponseTokens is at most 512 and the job's other settings allow it; otherwise group."""
 
-    max_iterations: Setup[Positive] = 100
-    """Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers."""
+    max_iterations: Setup[Annotated[int, Field(ge=0)]] = 100
+    """Number of iterations, each of which samples responses and updates the model. 0: only `sft`."""
 
     samples_per_iteration: Learning[Annotated[int, Field(ge=1, le=2**24)] | None] = UNSET
     """The batch: responses that are sampled in each iteration. Unset: 128 without GPUs and 512 with them, or what
@@ -71,8 +71,8 @@ class AlgorithmSpec(SpecPart):
     or fewer for a small batch."""
 
     weights: Learning[Weighting] = "prompt_mean"
-    """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in
-    Dr. GRPO; this is the objective whose variance the allocation minimises. sequence_mean: every response is divided by
+    """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by the run's first
+    maxResponseTokens, as in Dr. GRPO. sequence_mean: every response is divided by
     its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper's code.
     With loss gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it. With policy gvm_auto, the
     loss is divided by the tokens that were sampled instead of maxResponseTokens, as in TRL."""

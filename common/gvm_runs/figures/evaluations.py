@@ -106,7 +106,7 @@ def scoring_change(lines: Sequence[IterationRecord], name: str) -> str:
     scores, since = {line.iteration: line.scores.get(name) for line in lines}, min(scores_of(lines, name))
     before, after = scores[earlier[-1]], scores[since]
     is_code = before and after and before.code and before.code != after.code
-    changed = "the code of the reward or the environment" if is_code else "the set"
+    changed = "the code of the reward or the environment" if is_code else "the set or how it is sampled"
     return f"{changed} has changed, so only scores from iteration {since:,} on count"
 
 

@@ -57,7 +57,7 @@ def _reward_findings(
     recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
     causes = [
         _unjudged_finding(recent),
-        cut_off(spec.rollout.max_response_tokens, recent),
+        cut_off(spec.rollout.max_response_tokens, with_current_reward(recent)),
         wrong_form(spec.reward, recent),
     ]
     signal = accepts_everything(spec, recent, trained[0])

@@ -47,6 +47,11 @@ CAUSES: dict[RejectionCause, tuple[str, str]] = {
 }
 """What is true of the responses with each cause, and what to try."""
 
+_OTHER_LIMITS = {
+    "request_limit": "Raise max_tokens in the agent's own requests, or ask for shorter responses",
+    "turn_limit": "Raise environment.maxTurns, or ask for fewer steps",
+}
+"""The advice for episodes with these `episode_events`."""
 _UNREADABLE: tuple[RejectionCause, ...] = (
     "decimal_comma",
     "special_token",
@@ -80,7 +85,16 @@ def cut_off(max_tokens: int, lines: Sequence[IterationRecord]) -> Finding | None
     result = "got the lowest reward" if lines[-1].has_only_rewards else "were rejected"
     evidence = f"{share.text('response')} reached the token limit and {result}"
     summary = f"{'most' if share.value > 0.5 else 'many'} responses are cut off"
-    return Finding(reason="CutOff", summary=summary, evidence=evidence, advice=CAUSES["cut_off"][1])
+    return Finding(reason="CutOff", summary=summary, evidence=evidence, advice=cut_off_advice(share.lines))
+
+
+def cut_off_advice(lines: Sequence[IterationRecord]) -> str:
+    """Names the limit that has cut off most responses. Episodes have others besides that of their tokens."""
+    num_cut = sum((line.truncated_fraction or 0.0) * line.num_samples for line in lines)
+    for event, advice in _OTHER_LIMITS.items():
+        if 2 * sum((line.episode_events or {}).get(event, 0) for line in lines) > num_cut:
+            return advice
+    return CAUSES["cut_off"][1]
 
 
 def wrong_form(reward: RewardSpec, lines: Sequence[IterationRecord]) -> Finding | None:
@@ -148,7 +162,8 @@ def leading_cause(line: IterationRecord) -> str:
     cause = max(CAUSES, key=lambda cause: _num_with(cause, line))
     if not (num := _num_with(cause, line)):
         return ""
-    return f"{percent(num / line.num_judged)} {CAUSES[cause][0]}. {CAUSES[cause][1]}"
+    advice = cut_off_advice([line]) if cause == "cut_off" else CAUSES[cause][1]
+    return f"{percent(num / line.num_judged)} {CAUSES[cause][0]}. {advice}"
 
 
 def _num_with(cause: RejectionCause, line: IterationRecord) -> float:

@@ -14,6 +14,7 @@ from gvm_runs.figures.derived import gradient_share, has_moved_since_sampling, t
 from gvm_runs.figures.evaluations import scores_of
 from gvm_runs.figures.intervals import score_estimate
 from gvm_runs.figures.variance import RECENT_ITERATIONS
+from gvm_runs.verdicts.relevant import with_current_reward
 
 _FEWEST_STEPS, _PATIENT_STEPS = 20, 60
 """Optimiser steps after the warm-up, before a run is judged: if its policy all but stands still, and if it is slow."""
@@ -30,7 +31,7 @@ _TRENDS: Sequence[Callable[[IterationRecord], float | None]] = (
 
 def standstill(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | None:
     """A finding if nothing has changed since the first of these records, and the updates are small."""
-    trained = [line for line in lines if line.iteration]
+    trained = with_current_reward([line for line in lines if line.iteration])
     recent, rate = trained[-RECENT_ITERATIONS:], spec.learner.learning_rate
     num_steps, share = trained[-1].step or 0, gradient_share(recent) or 0.0
     if len(recent) < RECENT_ITERATIONS or share < _ENOUGH_GRADIENTS:

@@ -22,7 +22,7 @@ from gvm_operator.children.labels import (
 )
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
-from gvm_runs.rewind import requests_of
+from gvm_runs.adjustments import requests_of
 
 _PORT = {"name": "http", "containerPort": PORT}
 _ALIVE_SECONDS, _NUM_FAILURES = 20, 6

@@ -73,6 +73,8 @@ def result(status: JobStatus, report: Progress | None) -> str:
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
     if report is not None and report.is_unchanged:
         return report.message
+    if progress.sft and not progress.max_iterations:
+        return f"SFT {progress.sft.text}{_collapse_note(progress, report) if progress.has_no_good_model else ''}"
     start = progress.sft.accuracy_after if progress.sft else None
     after_sft = "" if start is None else f" ({start:.3f} after SFT)"
     if report is not None and report.has_stopped_early and report.message:
@@ -98,7 +100,7 @@ def resumption_note(report: Progress | None) -> str:
     """The end of a status line whose figures are also due to other settings, or wholly to an earlier learner."""
     if report is None or (resumed := report.resumed) is None:
         return ""
-    if report.phase == "Succeeded" and resumed.iteration == report.iteration:
+    if report.phase == "Succeeded" and resumed.iteration == report.iteration and report.max_iterations:
         return f"; {resumed.text}; no iteration was left to train"
     return f"; {resumed.text}" if resumed.changes else ""
 

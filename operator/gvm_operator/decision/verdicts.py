@@ -187,6 +187,8 @@ def _running_verdict(progress: Progress | None, progress_error: str) -> Verdict:
         message = f"{unknown} from the allocator: {progress_error}"
         return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
     activity = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
+    if progress and not progress.max_iterations:
+        activity = f"SFT {progress.sft.text}" if progress.sft else "before SFT"
     activity = with_warning(activity + reports.resumption_note(progress), progress.findings if progress else ())
     return Verdict(type=kind, status=True, reason="Running", message=activity or f"{unknown} from the allocator")
 

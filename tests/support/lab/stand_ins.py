@@ -129,7 +129,7 @@ class Learner:
         written.set_result({})
         return written
 
-    def load_state(self, directory: str) -> None:
+    def load_state(self, directory: str, _reference: str | None = None) -> None:
         """Restore the state written by `save_state`."""
         self.number, self.num_updates = map(int, Path(directory, "policy").read_text().split())
 

@@ -10,7 +10,7 @@ from gvm_api.spec.environment import EnvironmentSpec
 from gvm_tasks.environments.chat_format import UnrenderableError
 from gvm_tasks.environments.chat_request import ChatRequest
 from gvm_tasks.environments.endpoint import Endpoint, PendingRequest, Refusal
-from gvm_tasks.environments.episodes import prefix_error
+from gvm_tasks.environments.episodes import prefix_error, step_timeout
 from gvm_tasks.environments.hosted import AgentResult
 from gvm_tasks.environments.recorder import Recorder, Turn
 from gvm_tasks.rewards.snapshot import ObjectSnapshot
@@ -78,7 +78,7 @@ class AgentRun:
                 if run.done():
                     return
                 if not waiting.done() or left <= 0:
-                    raise CallError(f"{took_longer(seconds)} between two turns", is_timeout=True)
+                    raise step_timeout(f"{took_longer(seconds)} between two turns")
                 answer = await _answer(waiting.result().request, recorder)
                 left = left - waited if isinstance(answer, Refusal) else seconds
             finally:

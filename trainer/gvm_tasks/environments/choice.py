@@ -13,6 +13,7 @@ from gvm_api.spec import JobSpec
 from gvm_tasks.environments.base import Environment
 from gvm_tasks.environments.events import WarnOnce
 from gvm_tasks.environments.groups import Groups
+from gvm_tasks.environments.hosted import EpisodeTools
 from gvm_tasks.environments.repetition import Repeater
 from gvm_tasks.environments.single_turn import SingleTurn
 from gvm_tasks.environments.startup import start_workers
@@ -29,6 +30,22 @@ class OpenEnvironment(NamedTuple):
     environment: Environment
     checksum: str = ""
     """Checksum of the user's files. If they are edited, episodes that were stored for replay are discarded."""
+
+
+async def episode_tools(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> EpisodeTools:
+    """The tools that the job's episodes describe, for the examples of `sft`. Raises like `open_environment`.
+
+    It also gives the tokenizer the chat template of the episodes.
+    """
+    if spec.environment is None:
+        return {}
+    from gvm_tasks.environments.chat_format import ChatFormat
+
+    ChatFormat(spec, tokenizer)
+    if spec.environment.agent is not None:  # only its requests name its tools
+        return {}
+    async with AsyncExitStack() as stack:
+        return dict((await start_workers(stack, spec))[1].tools)
 
 
 async def open_environment(

@@ -113,6 +113,11 @@ class Episodes:
         return _PlayedEpisode(recorder, ending)
 
 
+def step_timeout(fault: str) -> CallError:
+    """The error for a call that has taken too long, which names the limit."""
+    return CallError(f"{fault} (environment.stepTimeoutSeconds)", is_timeout=True)
+
+
 def prefix_error(name: str, error: CallError) -> CallError:
     """The error, beginning with the name of what was called."""
     return CallError(f"{name} {error}", is_timeout=error.is_timeout)

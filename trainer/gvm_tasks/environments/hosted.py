@@ -34,6 +34,9 @@ RESPONSE_ID = "chatcmpl-"
 MAX_CHARACTERS_PER_TOKEN = 64
 _MAX_CHARACTERS = 2**20
 
+type EpisodeTools = Mapping[str | None, list[dict[str, Any]]]
+"""`Description.tools` by name."""
+
 
 class Description(NamedTuple):
     """What the learner needs to know before the first episode."""

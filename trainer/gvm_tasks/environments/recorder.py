@@ -73,6 +73,8 @@ class Recorder:
         self.num_turns = 0
         self.has_hit_limit = False
         """Whether a turn was refused."""
+        self._has_hit_own_limit = False
+        """Whether the last turn was cut off by the `max_tokens` of its request, although the episode had room."""
         self.last_mistake = ""
         """What was wrong with the last turn, as in "the policy …"."""
         self.last_text = ""
@@ -164,6 +166,7 @@ class Recorder:
         self.last_text = self.chat.decode(completion.token_ids.tolist(), is_plain=True)
         self._transcript.append(self.last_text)
         self._tokens_left, self._last = budget - len(completion.token_ids), (context, completion, ends_in_text)
+        self._has_hit_own_limit = completion.finish_reason != "stop" and (max_tokens or budget) < budget
         self.num_turns += 1
         return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
 
@@ -204,9 +207,15 @@ class Recorder:
                 tool_error=next(iter(self.tool_errors), ""),
                 num_tool_tokens=self._num_tool_tokens,
                 tool_seconds=self.tool_seconds,
-                events=dict(self.events.counts),
+                events=dict(self.events.counts) | self._other_limit(),
             ),
         )
+
+    def _other_limit(self) -> dict[str, int]:
+        """The event of an episode that counts as cut off, but not for its number of tokens."""
+        if self._has_hit_own_limit:
+            return {"request_limit": 1}
+        return {"turn_limit": 1} if self.has_hit_limit and self.num_turns >= self._max_turns else {}
 
     def _exceed_limit(self, size: str) -> None:
         if not self._parts:

@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api.outages import Transient
 from gvm_api.spec import JobSpec
 from gvm_tasks.environments.chat_format import Message, Tools
-from gvm_tasks.environments.episodes import prefix_error
+from gvm_tasks.environments.episodes import prefix_error, step_timeout
 from gvm_tasks.environments.hosted import DONE_METHOD, END_METHOD, ROUTE_COLUMN
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.prompts.prefill import without_prefill
@@ -86,8 +86,9 @@ class ToolLoop:
         try:
             result = await worker.call(method, *arguments, seconds=self._spec.step_timeout_seconds)
         except CallError as error:
-            recorder.note_last_call(self._full_name(name), error)
-            raise prefix_error(self._full_name(name), error) from error
+            failure = step_timeout(str(error)) if error.is_timeout else error
+            recorder.note_last_call(self._full_name(name), failure)
+            raise prefix_error(self._full_name(name), failure) from error
         finally:
             recorder.tool_seconds += time.perf_counter() - begun
         if method != "call" and self._spec.class_:

@@ -4,11 +4,12 @@ Training and evaluation use the same renderer, and everything after it deals wit
 special tokens; text in a row that looks like one stays text (`special_text`).
 """
 
+import copy
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
@@ -62,13 +63,19 @@ class PromptRenderer:
         self.has_chat_template = self._chat_template is not None or tokenizer.chat_template is not None
         self.is_chat = spec.dataset.use_chat_template and self.has_chat_template
         self._has_own_tools = spec.environment is not None or "tools" in self._variables
-        self._show_tools = spec.dataset.show_tools
+        self._show_tools, self._shows_all_tools = spec.dataset.show_tools, False
         self._dialect = Dialect(self._without_row_variables)  # a lambda could not be pickled
         self._checked: set[object] = set()
         # Not all that the tokenizer adds: an EOS would tell the model that the text has ended.
         self._before = [] if self.is_chat else self.special.added_before("x")
         self.num_repeated = self._remove_repeated_bos()
         """How many BOS the job's templates write although the prompt already has one. They are left out."""
+
+    def as_in_episodes(self, tokenizer: PreTrainedTokenizerBase) -> Self:
+        """A copy that shows all of a problem's tools, in the template that `ChatFormat` has given this tokenizer."""
+        renderer = copy.copy(self)
+        renderer._tokenizer, renderer._chat_template, renderer._shows_all_tools = tokenizer, None, True
+        return renderer
 
     def text(self, problem: Problem) -> str:
         """The whole prompt, with marks.
@@ -196,9 +203,8 @@ class PromptRenderer:
 
     def _tools(self, problem: Problem) -> list[Tool]:
         """The row's tools, unless the job hides them, or has or describes them itself."""
-        if self._show_tools is False:
-            return []
-        if self._has_own_tools or all(tool_name(tool) in (self._system or "") for tool in problem.tools):
+        is_described = all(tool_name(tool) in (self._system or "") for tool in problem.tools)
+        if (self._show_tools is False or self._has_own_tools or is_described) and not self._shows_all_tools:
             return []
         return [_with_texts(tool, self.special.marked) for tool in problem.tools]
 

@@ -15,10 +15,10 @@ from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS, POLICY_PATH
+from gvm_runs.adjustments import is_asked_for
 from gvm_runs.directory import replace_file
 from gvm_runs.history import HISTORY
 from gvm_runs.inputs import RunInputs
-from gvm_runs.rewind import LEARNING_RATE, may_change_rate
 from gvm_trainer.checkpoints.inputs import (
     OTHER_EXAMPLES,
     RESTORE,
@@ -67,8 +67,7 @@ class Identity:
         """
         differences = self.differences(job, field=field, fix=fix)
         for name, difference in differences.items():
-            is_asked_for = name == LEARNING_RATE and may_change_rate(job)  # the volume may be empty
-            if name in _NEVER_CHANGES or not (self.is_same_run or is_asked_for):
+            if name in _NEVER_CHANGES or not (self.is_same_run or is_asked_for(job, name)):  # the volume may be empty
                 raise InvalidInputError(
                     field,
                     f"{self.place} holds a run whose {name} is {difference}",

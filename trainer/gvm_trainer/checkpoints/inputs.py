@@ -35,6 +35,8 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
     """
     warnings = []
     reads_base = spec.model.lora is not None or spec.algorithm.kl_coefficient > 0 or spec.has_images
+    if reads_base:  # a run without a KL penalty may have gone on with other weights there
+        before = before.with_models({POLICY_PATH: before.initial_model})
     for field, path in replaced_models(before, now).items():
         fault = f"{field}: {path!r} has other weights than when the run started"
         if field != POLICY_PATH or reads_base:

@@ -49,7 +49,7 @@ from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.sketches import HeadSketch
 from gvm_trainer.engine.state.optimizer_state import reset_moments
 from gvm_trainer.engine.state.random_states import seed_everything
-from gvm_trainer.engine.state.saved_state import load_state, save_state
+from gvm_trainer.engine.state.saved_state import load_reference, load_state, save_state
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
@@ -370,9 +370,11 @@ class Engine:
             self.engine, self.gang, Path(directory), num_updates=self.num_updates, reference=self._tuned_reference
         )
 
-    def load_state(self, directory: str) -> None:
-        """Restore what `save_state` wrote."""
-        self.num_updates = load_state(self.engine, self.gang, Path(directory), self._tuned_reference)
+    def load_state(self, directory: str, reference: str | None = None) -> None:
+        """Restore what `save_state` wrote. The result of `sft` as the KL reference may come from another checkpoint."""
+        self.num_updates = load_state(self.engine, self.gang, Path(directory))
+        if self._tuned_reference is not None:
+            load_reference(self._tuned_reference, Path(reference or directory))
 
     def leave_gpu(self) -> None:
         """Move everything that is kept between updates to the host's memory, until `take_gpu`."""

@@ -67,7 +67,7 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
         **penalty_figures(samples),
         **_reward_metrics(samples),
         **_source_metrics(groups),
-        **_episode_metrics(samples),
+        **episode_metrics(samples),
     )
 
 
@@ -112,7 +112,8 @@ def _accept_rate(judged: Sequence[Rollout]) -> float | None:
     return None if any(s.outcome == "scored" for s in judged) else _mean([s.is_accepted for s in judged])
 
 
-def _episode_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
+def episode_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
+    """The fields of a record about tools and turns. Empty if the samples are no episodes."""
     episodes = [s.episode for s in samples if s.episode is not None]
     if not episodes:
         return {}

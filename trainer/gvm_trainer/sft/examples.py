@@ -15,6 +15,7 @@ from gvm_api.spec import JobSpec, SftSpec
 from gvm_api.wording import counted
 from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_tasks.environments.hosted import EpisodeTools
 from gvm_tasks.prompts.loading import check_conversations
 from gvm_tasks.prompts.order import PromptOrder
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source, markup_remark
@@ -100,9 +101,11 @@ def read_examples(
     return worked_rows(spec, [source.problems for source in by_source(training)], evaluation, pins, on_progress)
 
 
-def example_tokenizer(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet) -> ExampleTokenizer:
-    """Renders examples with the templates of the training prompts."""
-    return ExampleTokenizer(spec, tokenizer, [source.renderer for source in by_source(training)])
+def example_tokenizer(
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet, tools: EpisodeTools | None = None
+) -> ExampleTokenizer:
+    """Renders examples with the templates of the training prompts, and with the job's `episode_tools`."""
+    return ExampleTokenizer(spec, tokenizer, [source.renderer for source in by_source(training)], tools)
 
 
 def load_examples(

@@ -19,6 +19,7 @@ class RowTools:
         self._has_own_rows = spec.sft is not None and spec.sft.dataset is not None
         self._variables = spec.model.chat_template_kwargs
         self._system = spec.dataset.sets[source].system_prompt or ""
+        self._environment = spec.environment
 
     def applied(
         self, cells: Row, problem: Problem, before: Sequence[Turn], turns: list[Turn]
@@ -46,9 +47,16 @@ class RowTools:
         for call in (call for turn in turns if turn.is_learned for call in turn.message.get("tool_calls", ())):
             if not has_arguments(call):
                 yield "with a tool call whose arguments are not an object", 'write them like {"city": "Lima"}'
-            if not re.search(rf"\b{re.escape(call['function']['name'])}\b", f"{self._text(problem)} {problem.tools}"):
+            if not self._is_named(call["function"]["name"], problem):
                 fix = f"give the rows of spec.sft.dataset a column {TOOLS_COLUMN} with its schema"
                 yield "with a call of a tool that the prompt does not name", fix
+
+    def _is_named(self, tool: str, problem: Problem) -> bool:
+        environment = self._environment
+        if environment and environment.class_:  # its methods are only known once it is loaded
+            return True
+        functions = [name.partition(":")[2] for name in environment.tools] if environment else []
+        return bool(re.search(rf"\b{re.escape(tool)}\b", f"{self._text(problem)} {problem.tools or functions}"))
 
     def _text(self, problem: Problem) -> str:
         """What the model reads before its first turn, apart from the problem's tools."""

@@ -9,6 +9,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import TokenIds, TokenSequence
+from gvm_tasks.environments.hosted import ROUTE_COLUMN, EpisodeTools
 from gvm_tasks.prompts.rendering import PromptRenderer
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.rendering import ConversationRenderer, Exchange, RenderedRow
@@ -35,15 +36,25 @@ def parts_of(sequence: TokenSequence) -> Iterator[tuple[TokenIds, bool]]:
 
 
 class ExampleTokenizer:
-    """Tokenises the rows of all training sets. `prompts` has the renderer of each set."""
+    """Tokenises the rows of all training sets. `prompts` has a renderer for each, `tools` are `episode_tools`."""
 
-    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, prompts: Sequence[PromptRenderer]) -> None:
+    def __init__(
+        self,
+        spec: JobSpec,
+        tokenizer: PreTrainedTokenizerBase,
+        prompts: Sequence[PromptRenderer],
+        tools: EpisodeTools | None = None,
+    ) -> None:
+        if spec.environment is not None:
+            prompts = [renderer.as_in_episodes(tokenizer) for renderer in prompts]
+        self._tools = tools or {}
         self.renderers = [ConversationRenderer(spec, tokenizer, renderer) for renderer in prompts]
         self.spec, self.tokenizer = spec, tokenizer
         self._special = prompts[0].special
 
     def tokenise(self, rows: Sequence[WorkedRow]) -> list[Example | UnusableError]:
         """The example of each row, or why there is none. The tokenizer works on all rows at once, on all cores."""
+        rows = list(map(self._as_episode, rows)) if self.spec.environment else rows
         rendered = list(map(self._render, rows))
         sequences = [sequence for row in rendered if isinstance(row, RenderedRow) for sequence in row.sequences]
         continuations = iter(self._continuations([pair for sequence in sequences for pair in self._pairs(sequence)]))
@@ -51,6 +62,13 @@ class ExampleTokenizer:
             result if isinstance(result, UnusableError) else self._example(row, result, continuations)
             for row, result in zip(rows, rendered, strict=True)
         ]
+
+    def _as_episode(self, row: WorkedRow) -> WorkedRow:
+        """The row with the environment's tools, unless it declares its own and is not a prompt of their episodes."""
+        is_prompt = bool(self._tools) and self.spec.sft is not None and self.spec.sft.dataset is None
+        own = () if is_prompt or self.spec.dataset.show_tools is False else row.problem.tools
+        route = None if None in self._tools else str(row.prompt.row.get(ROUTE_COLUMN))
+        return row._replace(problem=row.problem._replace(tools=own or tuple(self._tools.get(route, ()))))
 
     def _render(self, row: WorkedRow) -> RenderedRow | UnusableError:
         renderer = self.renderers[row.source]

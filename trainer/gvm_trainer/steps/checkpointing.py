@@ -37,6 +37,7 @@ from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, rewinding, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
 from gvm_trainer.checkpoints.identity import check_identity
+from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.mirror.restoring import restore
@@ -44,6 +45,7 @@ from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
 from gvm_trainer.checkpoints.saved_batch import SavedPlan
 from gvm_trainer.engine.collective import Collective
+from gvm_trainer.engine.state.saved_state import has_saved_reference
 from gvm_trainer.open_iterations import OpenIterations
 from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import as_invalid_input
@@ -308,6 +310,7 @@ class Checkpointer:
             order=order,
             iteration=saved.iteration,
             open=await asyncio.to_thread(self._reopened, saved),
+            earlier_tasks={batch.iteration: saved.metrics_line.task for batch in saved.sampled},
             samples_total=saved.samples_total,
             tokens_total=saved.tokens_total,
             evaluations=[line for line in lines if line.eval and line.iteration <= saved.iteration],
@@ -356,10 +359,21 @@ class Checkpointer:
         if (is_shorter and not self.training.former_checksum) or not self.training.continues(saved.data_checksum):
             raise InvalidInputError.wrapping(other_prompts(self.spec))
         self.reporter.stage("resuming")
-        await self.collective.call(self.collective.engine.load_state, str(checkpoint))
+        reference = await asyncio.to_thread(self._with_reference, checkpoint)
+        await self.collective.call(self.collective.engine.load_state, str(checkpoint), str(reference))
         for part in self.parts:
             await asyncio.to_thread(part.load, checkpoint)
         return saved
+
+    def _with_reference(self, checkpoint: Path) -> Path:
+        """The checkpoint that has the KL reference: that of `sft`, if the run has had no KL penalty of late."""
+        after_sft = RunDirectory(self.run_dir).checkpoint(0)
+        if not self.spec.saves_reference or checkpoint == after_sft or has_saved_reference(checkpoint):
+            return checkpoint
+        if fault := damage(after_sft) if after_sft.is_dir() else "it is not on the volume":
+            reason = f"needs the result of sft as its reference, but {after_sft.name} cannot be used ({fault})"
+            raise InvalidInputError("spec.algorithm.klCoefficient", reason, "restore that checkpoint, or set this to 0")
+        return after_sft
 
     def _rewind_records(self, saved: LoopState) -> None:
         self.records.rewind_to(saved.metrics_line)

@@ -70,14 +70,20 @@ class Evaluator:
         is_due = bool(self.spec.evaluation.datasets) and self.is_due(state)
         return is_due and all(line.iteration != state.iteration for line in state.evaluations)
 
+    def has_other_set(self, state: RunState) -> bool:
+        """Whether the first set or its limit has changed since its last score, so that later ones lack a start."""
+        if not (state.evaluations and self.spec.evaluation.datasets):
+            return False
+        name = self.spec.evaluation.datasets[0].name
+        latest, record = state.evaluations[-1].scores.get(name), self.held_out[name].record
+        return latest is not None and record is not None and latest.fingerprint not in (None, record.fingerprint)
+
     def early_stop_message(self, state: RunState) -> str:
         """Why `evaluation.stop` ends the run after this iteration. Empty if the run goes on."""
         if self.spec.evaluation.stop is None or not state.evaluations:
             return ""
-        name = self.spec.evaluation.datasets[0].name
-        latest, record = state.evaluations[-1].scores.get(name), self.held_out[name].record
-        has_other_set = latest and record and latest.fingerprint not in (None, record.fingerprint)
-        if has_other_set or (latest and latest.code not in (None, self.code)):
+        latest = state.evaluations[-1].scores.get(self.spec.evaluation.datasets[0].name)
+        if self.has_other_set(state) or (latest and latest.code not in (None, self.code)):
             return ""  # there is no score yet that still counts
         return score_stop_message(self.spec, [*state.evaluations, IterationRecord(iteration=state.iteration)])
 

@@ -19,6 +19,7 @@ from gvm_api.trial import Check
 from gvm_api.wording import counted
 from gvm_runs.directory import replace_file
 from gvm_runs.disk.storage import FEWER_CHECKPOINTS, writing
+from gvm_runs.verdicts.rejections import cut_off_advice
 from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
 from gvm_tasks.images.placement import TokensWithImages, placed_in
 from gvm_tasks.prompts.prompt_set import remarks
@@ -28,7 +29,7 @@ from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.run_state import RunState
 from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.trials import machines
-from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say
+from gvm_trainer.trials.steps import batch_record, begin, reward_remarks, sample_evenly, say
 from gvm_trainer.weight_sync.control import open_http
 
 _NUM_PROMPTS, _NUM_SAMPLES = 8, 2
@@ -142,7 +143,8 @@ def _check_samples(batch: SampledBatch) -> Check:
     finding = f"{len(rollouts)} responses, {num_tokens:,} tokens in {batch.sampling_seconds:.1f} s, {num_cut} cut off"
     check = Check(name="sample", found=f"{finding}\n{rollouts[0].text[-80:]!r}")
     if 2 * num_cut > len(rollouts):
-        return check.warned("raise rollout.maxResponseTokens; if the model never ends, check its chat template")
+        advice = cut_off_advice([batch_record(batch)])
+        return check.warned(f"{advice[0].lower()}{advice[1:]}; if the model never ends, check its chat template")
     return check
 
 

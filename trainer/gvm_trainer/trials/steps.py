@@ -11,7 +11,7 @@ from gvm_runs.verdicts.rejections import leading_cause
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SamplingPlan
 from gvm_tasks.prompts.mixture import largest_draw
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.records.iteration_metrics import sample_metrics
+from gvm_trainer.records.iteration_metrics import episode_metrics, sample_metrics
 from gvm_trainer.run_state import RunState
 
 
@@ -47,16 +47,21 @@ class RewardRemarks(NamedTuple):
     refer_to_samples: bool
 
 
+def batch_record(batch: SampledBatch) -> IterationRecord:
+    """What a first iteration would record about these samples."""
+    return IterationRecord.of(
+        sample_metrics(batch.groups, batch.sampling_seconds),
+        iteration=1,
+        num_samples_main=len(batch.rollouts),
+        **episode_metrics(batch.rollouts),
+    )
+
+
 def reward_remarks(loop: TrainingLoop, batch: SampledBatch) -> RewardRemarks:
     """The findings that a run would have after this batch. Without any, a guess at why nothing was accepted."""
     spec, remarks = loop.spec, loop.reward_watch.remarks(batch)
     batch = loop.reward_watch.reported(batch)
-    line = IterationRecord.of(
-        sample_metrics(batch.groups, batch.sampling_seconds),
-        iteration=1,
-        num_samples_main=len(batch.rollouts),
-        rejections=loop.reward_watch.rejections(batch),
-    )
+    line = batch_record(batch).model_copy(update={"rejections": loop.reward_watch.rejections(batch)})
     texts = [finding.text.removesuffix(".") for finding in findings(spec, [line])]
     if not texts and line.accept_rate == 0 and spec.algorithm.trains_on_reward:
         texts = ["; ".join(filter(None, [f"all {line.num_judged} responses were rejected", leading_cause(line)]))]

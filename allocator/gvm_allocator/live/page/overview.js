@@ -65,7 +65,7 @@ const factsText = (facts) => [facts.model && `model ${facts.model}`, facts.algor
 function stageText({ phase, progress, lines }) {
   if (phase.title) return [phase.title, phase.message];
   if (phase.name === "Starting" && progress.phase !== "Starting") return STAGES[""]; // the report is a former learner's
-  if (phase.name === "Succeeded" && last(lines).step === 0)
+  if (phase.name === "Succeeded" && last(lines).step === 0 && (last(lines).iteration || !progress.sft))
     return ["Done, without an update", `The run has finished, but no update was made; the model is unchanged${progress.sft ? " since SFT" : ""}.`];
   if (phase.name === "Succeeded") return ["Done", "The run has finished, and the trained model is saved."];
   if (phase.name === "Failed")
@@ -87,8 +87,10 @@ function showBars(state) {
   if (isNumber(fraction)) bar.value = fraction;
   else bar.removeAttribute("value");
   say("stage-text", isNumber(fraction) ? percent(fraction, 0) : "");
-  byId("run-bar").value = total ? done / total : 0;
-  say("run-text", total ? `${count(done)} of ${counted(total, "iteration")} done` : `${counted(done, "iteration")} done`);
+  const sft = total ? null : progress.sft; // a job of sft alone
+  const [step, steps, unit] = sft ? [sft.step, sft.maxSteps, "SFT step"] : [done, total, "iteration"];
+  byId("run-bar").value = steps ? step / steps : 0;
+  say("run-text", steps ? `${count(step)} of ${counted(steps, unit)} done` : `${counted(step, unit)} done`);
 }
 
 function timeText({ phase, secondsLeft, lines }) {

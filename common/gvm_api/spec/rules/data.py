@@ -161,10 +161,10 @@ ACROSS_SECTIONS = (
     text_only("sft"),
     Rule(_HAS_SFT_DATASET & filled("sft.dataset.imageField"), "sft", "does not work with images", "remove imageField"),
     Rule(
-        has("sft") & has("environment"),
-        "sft",
-        "learns single responses, so it does not work with environment",
-        "remove one of them",
+        has("algorithm.maxIterations") & equals("algorithm.maxIterations", 0) & ~has("sft"),
+        "algorithm.maxIterations",
+        "0 trains nothing",
+        "raise it, or add sft",
     ),
     Rule(
         _HAS_SFT_DATASET & _SOURCES_DIFFER,

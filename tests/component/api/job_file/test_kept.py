@@ -21,6 +21,7 @@ from typer.testing import CliRunner
 
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
+from gvm_api.job_file.changes import differences
 from gvm_api.job_file.resolution import check_fits, kept_settings, resolve
 from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job
 from gvm_api.migrations.jobs import upgraded_manifest
@@ -29,9 +30,9 @@ from gvm_api.paths import value_at
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_operator.children.manifests import job_file
+from gvm_runs.adjustments import ANNOTATIONS, asking_for, is_asked_for, limit_warnings
 from gvm_runs.continuation import check_settings
 from gvm_runs.directory import RunDirectory
-from gvm_runs.rewind import asking_for_its_rate
 from gvm_trainer.checkpoints.pins import with_mirrored_settings
 from gvm_trainer.records.run_writer import job_to_run
 
@@ -144,19 +145,45 @@ def test_a_change_that_a_recorded_value_does_not_go_with_is_refused_as_a_change(
         check_settings(as_the_learner_runs(load_with_warnings(JOB, changes)[0]), RUN)
 
 
+def test_a_longer_limit_keeps_the_method_and_gets_a_micro_batch_that_holds_it():
+    spec = continued({"spec/rollout/maxResponseTokens": 24000}, {"spec/rollout/maxResponseTokens": 256})
+    assert (spec.algorithm.baseline, spec.learner.micro_batch_tokens) == ("weighted", spec.longest_sequence)
+
+
+def test_a_job_that_is_created_again_with_another_limit_has_to_ask_for_it(tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(BARE, tmp_path))
+    longer, _ = load_with_warnings(JOB, ["rollout.maxResponseTokens=600"])
+    with pytest.raises(SpecError, match=r"with what is new: gvm resume .* --set rollout\.maxResponseTokens=600"):
+        check_settings(as_the_learner_runs(longer), RUN)
+    check_settings(as_the_learner_runs(asking_for(longer, ANNOTATIONS)), RUN)
+
+
+def test_the_limit_of_a_length_penalty_may_follow_that_of_the_responses():
+    def job(limit, penalised):
+        penalty = {"type": "python", "function": "a:b", "arguments": {"max_completion_len": penalised}}
+        return validate_job(job_with({"spec/rollout/maxResponseTokens": limit, "spec/reward": penalty}))
+
+    before, followed = job(1024, 1024), job(2048, 2048)
+    fields = [change.field for change in differences(before.spec, followed.spec)]
+    assert [is_asked_for(asking_for(followed, fields), field) for field in fields] == [True, True]
+    assert not list(limit_warnings(followed.spec, before.spec))
+    (warning,) = limit_warnings(job(2048, 1024).spec, before.spec)
+    assert "--set reward.arguments.max_completion_len=2048" in warning
+
+
 def test_what_the_data_decided_is_no_reason_for_a_warning():
     held_out = {"spec/evaluation/datasets": [{"name": "heldout", "holdOut": 64}]}
     job, started = (validate_job(job_with(changes)) for changes in ({}, held_out))
     assert kept_settings(job, resolve(job, started)) == []
 
 
-def test_gvm_resume_may_change_the_rate_and_nothing_else(tmp_path, monkeypatch):
+def test_gvm_resume_may_change_the_rate_but_not_the_seed(tmp_path, monkeypatch):
     monkeypatch.chdir(unpack(BARE, tmp_path))
     faster, _ = load_with_warnings(JOB, ["learner.learningRate=0.001"])
-    check_settings(as_the_learner_runs(asking_for_its_rate(faster)), RUN)
+    check_settings(as_the_learner_runs(asking_for(faster, ANNOTATIONS)), RUN)
     other, _ = load_with_warnings(JOB, ["learner.learningRate=0.001", "algorithm.seed=1"])
     with pytest.raises(SpecError, match=r"has spec\.algorithm\.seed 0, not 1; "):
-        check_settings(as_the_learner_runs(asking_for_its_rate(other)), RUN)
+        check_settings(as_the_learner_runs(asking_for(other, ANNOTATIONS)), RUN)
 
 
 @pytest.mark.parametrize(

@@ -313,10 +313,13 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
         local_runs.check_same_job(other, tmp_path / "a")
     ways = f"change it back, continue with gvm resume {tmp_path / 'a'}, or start anew with gvm run FILE --new"
     fix = f"in {tmp_path / 'a'}, which would be resumed; {ways}"
+    export = f"write it with gvm export {tmp_path / 'a'} FOLDER, and make that the model.path of a new run"
+    other_run, same_run = f"to train its model with the new value, {export}", "to continue with the file's value"
     assert raised.value.problems == [
-        f"spec.algorithm.name: 'rloo' differs from 'grpo' {fix}",
-        f"spec.learner.deepspeed.fp16.enabled: true differs from unset {fix}",
-        f"spec.rollout.maxResponseTokens: 9 differs from 3072 {fix}",
+        f"spec.algorithm.name: 'rloo' differs from 'grpo' {fix}; {other_run}",
+        f"spec.learner.deepspeed.fp16.enabled: true differs from unset {fix}; {other_run}",
+        f"spec.rollout.maxResponseTokens: 9 differs from 3072 {fix}; {same_run}, give gvm resume --set "
+        "rollout.maxResponseTokens=9",
     ]
 
 

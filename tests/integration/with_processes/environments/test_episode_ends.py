@@ -56,6 +56,7 @@ def test_the_calls_of_every_turn_run_and_see_only_their_own_episode(play, turns,
     assert (rollout.reward, results(rollout)) == (SECRET in tried, counts(len(tried)))
     assert rollout.episode.num_turns == min(max_turns, len(turns) + 1)
     assert rollout.finish_reason == ("length" if len(turns) >= max_turns else "stop")
+    assert ("turn_limit" in rollout.episode.events) == (len(turns) >= max_turns)
     assert rollout.loss_mask[-1], "results that the policy has not read have no tokens"
 
 

@@ -17,6 +17,8 @@ from transformers.utils import get_json_schema
 from users_tools import Counter, shout
 
 from gvm_api import env
+from gvm_api.iteration import IterationRecord
+from gvm_runs.verdicts.rejections import cut_off_advice
 from gvm_tasks.datatypes.samples import Prompt, Rollout
 from gvm_tasks.environments.agent_run import AgentRun
 from gvm_tasks.environments.choice import open_environment
@@ -173,9 +175,10 @@ def test_policy_receives_tool_results_and_errors(tools: Player, turn: str, told:
 
 
 def test_a_tool_that_fails_costs_only_its_own_episode(tools: Player) -> None:
+    too_long = "took longer than 3 s (environment.stepTimeoutSeconds)"
     faults = {
-        "time.sleep(600)": ("timeout", "took longer than 3 s"),
-        "__import__('ctypes').PyDLL(None).sleep(600)": ("timeout", "took longer than 3 s"),  # blocks all threads
+        "time.sleep(600)": ("timeout", too_long),
+        "__import__('ctypes').PyDLL(None).sleep(600)": ("timeout", too_long),  # blocks all threads
         "os._exit(3)": ("error", "crashed its worker with exit code 3"),
         "os.kill(os.getpid(), 9)": ("error", "crashed its worker with exit code -9"),
     }
@@ -293,7 +296,7 @@ def test_an_agent_is_judged_at_a_limit_whether_it_ends_by_itself_or_not(agent: P
 
 def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
     faults = [
-        ({"does": "evaluate", "code": "time.sleep(600)"}, "timeout", "took longer than 3 s between two turns"),
+        ({"does": "evaluate", "code": "time.sleep(600)"}, "timeout", "took longer than 3 s between two turns (env"),
         ({"does": "evaluate", "code": "os._exit(3)"}, "error", "crashed its worker with exit code 3"),
         ({"does": "evaluate", "code": "{}['answer']"}, "error", "raised KeyError: 'answer'"),
         ({"does": "evaluate", "code": "{'id': 1.0}"}, "error", "returned {'id': 1.0} (dict)"),
@@ -360,6 +363,12 @@ def test_other_fields_are_named_once(agent: Player) -> None:
 def test_episode_spoiled_by_the_policy_gets_reward_0(agent: Player, turn: str, options: Any, code: str) -> None:
     rollout = agent.play(turn, does="inspect", options=options, code=code)
     assert (rollout.reward, rollout.outcome, rollout.episode.events["episode_spoiled"]) == (0, "rejected", 1)
+
+
+def test_the_advice_names_the_agents_own_limit_if_that_cut_the_episode_off(agent: Player) -> None:
+    rollout = agent.play("It is a long answer.", does="inspect", options={"max_tokens": 5}, code="0")
+    line = IterationRecord(iteration=1, num_samples_main=1, truncated_fraction=1, episode_events=rollout.episode.events)
+    assert (rollout.finish_reason, "max_tokens in the agent's own" in cut_off_advice([line])) == ("length", True)
 
 
 @pytest.mark.parametrize("text", ["", "<html>"])

@@ -16,6 +16,7 @@ from gvm_api.status import JobStatus
 from gvm_cli.main import app
 from gvm_cli.records.job_files import ClusterFilesError
 from gvm_cli.run import going_back, going_back_in_cluster, resume_in_cluster
+from gvm_runs.adjustments import ANNOTATIONS, is_asked_for
 from gvm_runs.directory import RunDirectory
 from gvm_runs.models import RunModels
 from gvm_runs.rewind import Rewind
@@ -112,6 +113,20 @@ def test_without_an_operator_to_release_the_claim_nothing_is_deleted(ended, monk
 def test_only_a_job_that_stopped_early_needs_another_stop(ended, code):
     result = resume("algorithm.maxIterations=4")
     assert (result.exit_code, "spec.evaluation.stop" in result.stderr) == (code, bool(code)), result.stderr
+
+
+@pytest.mark.parametrize("progress", [{"iteration": 1, "accuracy": 0.9}])
+@pytest.mark.parametrize("evaluation", [{"datasets": [{"name": "test", "path": "t.jsonl"}], "stop": {"patience": 1}}])
+def test_a_new_limit_reaches_servers_and_learner_and_lifts_an_early_stop(ended):
+    cluster, operator = ended
+    result = resume("rollout.maxResponseTokens=24000", "algorithm.klCoefficient=0.01")
+    assert result.exit_code == 0, result.output
+    operator.run(8)
+    job = learners_job(cluster)
+    assert [is_asked_for(job, field) for field in ANNOTATIONS] == [False, True, True]
+    assert f"--max-model-len={job.spec.dataset.max_prompt_tokens + 24000}" in json.dumps(
+        cluster.list("Deployment").items
+    ).replace('", "', "=")
 
 
 def test_a_key_that_kubernetes_ignores_is_refused_until_it_is_unset(ended):

@@ -50,6 +50,13 @@ def test_masked_responses_are_not_replayed_either(masks_truncated: bool, num_sto
     assert len(buffer) == num_stored
 
 
+def test_a_lower_limit_discards_the_responses_that_exceed_it() -> None:
+    buffer = filled("a")
+    buffer.add(2, [group("b", rollout_of("accepted", "b", 0, token_ids=(7, 8, 9), logprobs=(-1, -1, -1)))])
+    buffer.discard_longer(2)
+    assert (drawn(buffer, 9), buffer.num_prompts) == ([("a", (7, 0))], 1)
+
+
 def test_prompts_with_fresh_samples_are_left_out() -> None:
     assert [name for name, _ in drawn(filled(), 9, without="ac")] == ["b"]
 

@@ -8,7 +8,7 @@ import torch
 from deepspeed import zero
 from torch import Tensor, nn
 
-from gvm_api.errors import InvalidInputError
+from gvm_trainer.engine.state.deepspeed_checkpoint import MASTER
 from gvm_trainer.engine.state.optimizer_state import Write, read_tensors, write_share
 
 _FOLDER = "reference"
@@ -35,20 +35,18 @@ class TunedReference:
         def each_weight() -> Iterator[dict[str, Tensor]]:
             for name, weight in self._weights.items():
                 with zero.GatheredParameters([weight]):
-                    yield {f"{name}/weight": weight.detach()}
+                    yield {f"{name}/{MASTER}": weight.detach()}
 
         self._release()
         (state / _FOLDER).mkdir(exist_ok=True)
         write_share(each_weight(), state / _FOLDER, write)
 
     def load(self, state: Path) -> None:
-        """Read what `save` wrote. Raises InvalidInputError if the run had no reference."""
-        if not (state / _FOLDER).is_dir():
-            reason = "was 0 earlier in this run, so the result of sft was not kept as the reference"
-            raise InvalidInputError("spec.algorithm.klCoefficient", reason, "set it to 0, or start a new run")
+        """Read what `save` wrote. A state without that has to be the result of `sft`, whose own weights are taken."""
         self._release()
-        for name, _, value in read_tensors(state / _FOLDER):
-            self._set(name, value)
+        for name, kind, value in read_tensors(state / _FOLDER if has_reference(state) else state):
+            if kind == MASTER and name in self._weights:
+                self._set(name, value)
 
     @torch.no_grad()
     def _set(self, name: str, value: Tensor) -> None:
@@ -59,6 +57,11 @@ class TunedReference:
         """With ZeRO 3, a forward pass leaves some weights gathered, and others on their way."""
         if (sharding := getattr(self._frozen, "optimizer", None)) is not None:
             sharding.empty_partition_cache()
+
+
+def has_reference(state: Path) -> bool:
+    """Whether the state of a checkpoint has the reference, which it lacks while `klCoefficient` is 0."""
+    return (state / _FOLDER).is_dir()
 
 
 def share_frozen_weights(policy: nn.Module, copy: nn.Module) -> None:

@@ -17,7 +17,7 @@ from gvm_trainer.engine.state.deepspeed_checkpoint import read_ranks
 from gvm_trainer.engine.state.file_writer import FileWriter, spare_bytes
 from gvm_trainer.engine.state.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
-from gvm_trainer.engine.state.reference import TunedReference
+from gvm_trainer.engine.state.reference import TunedReference, has_reference
 
 _STATE = "state"
 
@@ -42,7 +42,17 @@ def save_state(
     return writer.finish()
 
 
-def load_state(engine: Any, gang: Gang, directory: Path, reference: TunedReference | None = None) -> int:
+def has_saved_reference(directory: Path) -> bool:
+    """Whether `save_state` was given a reference."""
+    return has_reference(directory / _STATE)
+
+
+def load_reference(reference: TunedReference, directory: Path) -> None:
+    """See `TunedReference.load`."""
+    reference.load(directory / _STATE)
+
+
+def load_state(engine: Any, gang: Gang, directory: Path) -> int:
     """Restore what `save_state` wrote, and return the number of updates. Additional ranks keep their random states.
 
     Raises:
@@ -64,8 +74,6 @@ def load_state(engine: Any, gang: Gang, directory: Path, reference: TunedReferen
         ) from error
     num_updates: int = rank_state["num_updates"]
     load_optimizer(engine, state, num_steps=num_updates, is_linked=rank_state.get("is_linked", False))
-    if reference is not None:
-        reference.load(state)
     if rank_file.exists():
         set_random_states(rank_state["random"], gang.device)
     return num_updates

@@ -70,11 +70,7 @@ class ReplayBuffer:
             ]
             if responses:
                 self._stored[prompt.id] = responses[-KEPT_PER_PROMPT:]
-        fresh = {
-            prompt_id: [r for r in responses if iteration - r.iteration < self.max_age]
-            for prompt_id, responses in self._stored.items()
-        }
-        self._stored = {prompt_id: responses for prompt_id, responses in fresh.items() if responses}
+        self._keep(lambda response: iteration - response.iteration < self.max_age)
 
     def draw(self, count: int, *, without: Collection[str], generator: np.random.Generator) -> list[StoredResponse]:
         """Up to `count` randomly chosen stored responses, one per prompt, without the prompts in `without`."""
@@ -136,6 +132,14 @@ class ReplayBuffer:
                 self._fill(arrays, arrays["prompts"].tobytes().decode() if "prompts" in arrays else metadata["prompts"])
         except (OSError, KeyError, ValueError, IndexError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
+
+    def discard_longer(self, limit: int) -> None:
+        """Forget the responses that the policy could not finish within a lowered limit of tokens."""
+        self._keep(lambda response: response.rollout.num_generated <= limit)
+
+    def _keep(self, is_kept: Callable[[StoredResponse], bool]) -> None:
+        kept = {prompt_id: list(filter(is_kept, responses)) for prompt_id, responses in self._stored.items()}
+        self._stored = {prompt_id: responses for prompt_id, responses in kept.items() if responses}
 
     def change_prompts(self, change: Callable[[Prompt], Prompt]) -> None:
         """Replace each prompt, e.g. by one with its images, which `save` does not write."""

@@ -75,6 +75,7 @@ class Replay(Extension):
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
         self.buffer.load(directory, reward=self.code_checksum, may_begin=not self._has_default_size)
+        self.buffer.discard_longer(self.spec.rollout.max_response_tokens)
         self.buffer.change_prompts(self.training.restore_images)
 
     def _worthwhile_size(self, batch: SampledBatch, mini_batches: Sequence[Sequence[Group]], *, most: int) -> Decision:

@@ -59,7 +59,7 @@ class Estimator:
     strata: Callable[[Group], Strata] = single_stratum
     """Given by the schedule. The shares must not depend on results."""
     response_length: int = 1
-    """T0, the largest possible number of tokens in a response."""
+    """T0, the limit of a response's tokens in the run's first iteration."""
     keeps_zero_advantage: bool = False
     """Whether rollouts with advantage 0 are kept, because another term such as a KL loss uses them."""
     masks_truncated: bool = False
