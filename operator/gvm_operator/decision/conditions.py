@@ -30,7 +30,7 @@ _IMAGE_REASONS = ("ImagePullBackOff",)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Verdict:
+class ConditionState:
     """The current state of a condition."""
 
     type: str
@@ -42,7 +42,7 @@ class Verdict:
 
 
 def apply_verdicts(
-    before: Sequence[Condition], verdicts: Sequence[Verdict], *, now: datetime, generation: int | None
+    before: Sequence[Condition], verdicts: Sequence[ConditionState], *, now: datetime, generation: int | None
 ) -> tuple[Condition, ...]:
     """The conditions after applying `verdicts`. Others stay as they are."""
     by_type = {condition.type: condition for condition in before}
@@ -51,7 +51,7 @@ def apply_verdicts(
     return tuple(by_type.values())
 
 
-def _apply_verdict(old: Condition | None, verdict: Verdict, now: datetime, generation: int | None) -> Condition:
+def _apply_verdict(old: Condition | None, verdict: ConditionState, now: datetime, generation: int | None) -> Condition:
     status: Literal["True", "False"] = "True" if verdict.status else "False"
     is_same = old is not None and old.status == status
     message = verdict.message

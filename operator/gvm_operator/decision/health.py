@@ -7,7 +7,7 @@ from gvm_api import names
 from gvm_api.status import NO_GOOD_MODEL, TERMINAL, Condition, JobStatus
 from gvm_operator.decision import conditions, dead_ends, source_models
 from gvm_operator.decision.actions import Refusal
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.reasons import SILENT
 from gvm_operator.decision.verdicts import FINISHED, SERVERS_UNREACHABLE
@@ -19,7 +19,7 @@ def with_health(observed: Observed, status: JobStatus, *, dead_end: Refusal | No
     # kstatus waits as long as Ready is False, and a job that is suspended as the user asked will not get further.
     kinds = conditions.HEALTH if holds else (conditions.RECONCILING, conditions.STALLED)
     verdicts = [
-        Verdict(type=kind, status=kind == holds, reason=reason, message=message if kind == holds else "")
+        ConditionState(type=kind, status=kind == holds, reason=reason, message=message if kind == holds else "")
         for kind in kinds
     ]
     before = [condition for condition in observed.status.conditions if condition.type in kinds]

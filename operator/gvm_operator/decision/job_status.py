@@ -13,7 +13,7 @@ from gvm_operator.children.site import Images
 from gvm_operator.decision import claims, conditions, dead_ends, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_operator.decision.deadlines import startup
 from gvm_operator.decision.failures import history
 from gvm_operator.decision.gang import Gang
@@ -55,7 +55,7 @@ def refused_status(observed: Observed, acceptance: Acceptance) -> JobStatus:
     suspended = conditions.find(observed.status.conditions, conditions.SUSPENDED)
     if suspended is not None and suspended.reason == "Queued":
         message = "the job has left its queue"
-        verdicts.append(Verdict(type=conditions.SUSPENDED, status=True, reason="Suspended", message=message))
+        verdicts.append(ConditionState(type=conditions.SUSPENDED, status=True, reason="Suspended", message=message))
     counts = _counts(observed, _none_desired(observed)) if has_stopped else {}
     return _update_status(
         observed, verdicts, phase="Pending", message=acceptance.message, lost_fields=acceptance.lost_fields, **counts
@@ -112,7 +112,7 @@ def live_status(observed: Observed, acceptance: Acceptance, learner: Gang) -> Jo
 
 
 def copying_status(
-    observed: Observed, acceptance: Acceptance, copies: Verdict, copied: CopiedModels | None = None
+    observed: Observed, acceptance: Acceptance, copies: ConditionState, copied: CopiedModels | None = None
 ) -> JobStatus:
     """The status of a job that waits for the models of other jobs."""
     ran = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING) is not None
@@ -150,7 +150,7 @@ def suspended_status(observed: Observed, acceptance: Acceptance, *, waiting: str
     verdicts = [
         accepted_verdict(acceptance),
         *not_running_verdicts("Suspended"),
-        Verdict(type=conditions.SUSPENDED, status=not remaining, reason=reason, message=message),
+        ConditionState(type=conditions.SUSPENDED, status=not remaining, reason=reason, message=message),
     ]
     phase: Phase = observed.status.phase if remaining else "Suspended"
     counts = _counts(observed, _none_desired(observed))
@@ -186,7 +186,7 @@ def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:
     progress = (reports.final_figures if is_complete else reports.figures)(status, report)
     reason = NO_GOOD_MODEL if is_complete and progress.has_no_good_model else reason
     has_succeeded = reason == "Complete"
-    end = Verdict(
+    end = ConditionState(
         type=conditions.COMPLETE if has_succeeded else conditions.FAILED, status=True, reason=reason, message=message
     )
     last = reports.verdicts(status, report) if is_complete else []
@@ -242,7 +242,7 @@ def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refu
         return status
     dead_end = dead_ends.find_refusal(refusals, status.conditions)
     message = (dead_end or refusals[0]).message
-    verdict = Verdict(type=conditions.CREATED, status=False, reason=dead_ends.REFUSED, message=message)
+    verdict = ConditionState(type=conditions.CREATED, status=False, reason=dead_ends.REFUSED, message=message)
     previous = conditions.find(observed.status.conditions, conditions.CREATED)
     kept = [
         previous if previous and condition.type == conditions.CREATED else condition for condition in status.conditions
@@ -253,7 +253,7 @@ def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refu
     return with_health(observed, refused, dead_end=dead_end)
 
 
-def _update_status(observed: Observed, verdicts: Sequence[Verdict], **changes: Any) -> JobStatus:
+def _update_status(observed: Observed, verdicts: Sequence[ConditionState], **changes: Any) -> JobStatus:
     """The previous status, updated with these conditions and fields."""
     generation = observed.job["metadata"].get("generation")
     updated = conditions.apply_verdicts(observed.status.conditions, verdicts, now=observed.now, generation=generation)

@@ -9,7 +9,7 @@ from gvm_api.progress import Progress
 from gvm_api.status import COLLAPSED, JobProgress, JobStatus
 from gvm_api.wording import counted, percent
 from gvm_operator.decision import conditions
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_runs.verdicts.early_stop import good_model_text
 
 _MANY_UNJUDGED = 0.05
@@ -109,7 +109,7 @@ def _is_final(progress: JobProgress, report: Progress | None) -> bool:
     return (report is not None and report.phase == "Succeeded") or 0 < progress.max_iterations <= progress.iteration
 
 
-def verdicts(status: JobStatus, report: Progress | None) -> list[Verdict]:
+def verdicts(status: JobStatus, report: Progress | None) -> list[ConditionState]:
     """The conditions of the run's parts, and the last warning. Each exists once it is reported."""
     if report is None:
         return []
@@ -120,26 +120,26 @@ def verdicts(status: JobStatus, report: Progress | None) -> list[Verdict]:
     return [*by_type.values(), *_warning_verdicts(report), *learning_verdicts(status, report)]
 
 
-def learning_verdicts(status: JobStatus, report: Progress) -> list[Verdict]:
+def learning_verdicts(status: JobStatus, report: Progress) -> list[ConditionState]:
     """The condition with the run's findings, one per line. It exists once there has been one."""
     kind = conditions.LEARNING
     if report.findings:
         message = "\n".join(one_line(finding.public_text, _LONGEST) for finding in report.findings)
-        return [Verdict(type=kind, status=False, reason=report.findings[0].reason, message=message)]
+        return [ConditionState(type=kind, status=False, reason=report.findings[0].reason, message=message)]
     if report.phase == "Starting" or conditions.find(status.conditions, kind) is None:  # it has no records yet
         return []
-    return [Verdict(type=kind, status=True, reason=NO_FINDINGS, message="the earlier findings no longer hold")]
+    return [ConditionState(type=kind, status=True, reason=NO_FINDINGS, message="the earlier findings no longer hold")]
 
 
-def part(kind: str, trouble: str) -> Verdict:
+def part(kind: str, trouble: str) -> ConditionState:
     """The condition of a part of the learner, which works if `trouble` is empty."""
     bad, good, message = _PARTS[kind]
     if trouble:
-        return Verdict(type=kind, status=False, reason=bad, message=one_line(trouble, _LONGEST), is_trouble=True)
-    return Verdict(type=kind, status=True, reason=good, message=message)
+        return ConditionState(type=kind, status=False, reason=bad, message=one_line(trouble, _LONGEST), is_trouble=True)
+    return ConditionState(type=kind, status=True, reason=good, message=message)
 
 
-def _judging_verdict(status: JobStatus, report: Progress) -> Verdict | None:
+def _judging_verdict(status: JobStatus, report: Progress) -> ConditionState | None:
     kind, fraction = conditions.REWARD_JUDGING, report.unjudged_fraction
     if fraction is None or not (fraction or conditions.find(status.conditions, kind)):
         return None
@@ -148,11 +148,11 @@ def _judging_verdict(status: JobStatus, report: Progress) -> Verdict | None:
     message = f"{percent(fraction)} of the samples of iteration {report.iteration} could not be judged"
     message += f": {one_line(report.unjudged_message, _LONGEST)}" if report.unjudged_message else ""
     if fraction < _MANY_UNJUDGED:
-        return Verdict(type=kind, status=True, reason="Judging", message=message)
-    return Verdict(type=kind, status=False, reason="NoVerdicts", message=message, is_trouble=True)
+        return ConditionState(type=kind, status=True, reason="Judging", message=message)
+    return ConditionState(type=kind, status=False, reason="NoVerdicts", message=message, is_trouble=True)
 
 
-def _warning_verdicts(report: Progress) -> list[Verdict]:
+def _warning_verdicts(report: Progress) -> list[ConditionState]:
     """The learner's message as a warning condition. While the learner starts, LearnerRunning shows it instead."""
     if (
         report.phase == "Starting"
@@ -161,4 +161,6 @@ def _warning_verdicts(report: Progress) -> list[Verdict]:
     ):
         return []
     message = one_line(report.message, _LONGEST)
-    return [Verdict(type=conditions.LEARNER_WARNING, status=True, reason=conditions.LEARNER_WARNING, message=message)]
+    return [
+        ConditionState(type=conditions.LEARNER_WARNING, status=True, reason=conditions.LEARNER_WARNING, message=message)
+    ]

@@ -15,7 +15,7 @@ from gvm_operator.children import model_copy, placement
 from gvm_operator.children.model_copy import MODELS_LABEL, TEMPLATE_LABEL
 from gvm_operator.children.site import Site
 from gvm_operator.decision import chains, conditions
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -45,7 +45,7 @@ NOT_COPIED = "ModelNotCopied"
 class Step:
     """What to do next about the copies."""
 
-    verdict: Verdict
+    verdict: ConditionState
     create: Manifest | None = None
     delete: tuple[Manifest, ...] = ()
     copied: CopiedModels | None = None
@@ -119,13 +119,13 @@ def _has_volume(observed: Observed, job: GVMTrainingJob) -> bool:
     return bool(storage.existing_claim or storage.volume or observed.claim(names.run_claim(job.metadata.name)))
 
 
-def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manifest | None, Verdict | None]:
+def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manifest | None, ConditionState | None]:
     """The Job that should exist, and why the models cannot be copied now, if they cannot."""
     sources: dict[str, GVMTrainingJob] = {}
     obstacles = []
     for field, model in model_copy.models_of(job).items():
         source = _source(observed, field, model.job)
-        if isinstance(source, Verdict):
+        if isinstance(source, ConditionState):
             obstacles.append(source)
         else:
             sources[model.job] = source
@@ -144,7 +144,7 @@ def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manife
     return model_copy.copy_job(job, site, {}) if may_have_copies else None, obstacle
 
 
-def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdict:
+def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | ConditionState:
     """The named job if its model can be copied, and otherwise the reason."""
     manifest = observed.jobs.get(name)
     if manifest is None or is_leaving(manifest):
@@ -191,7 +191,7 @@ def _failure(observed: Observed, job: GVMTrainingJob, existing: Manifest, pods: 
     return Step(verdict=_verdict(NOT_COPIED, f"the model cannot be copied: {cause}"), has_failed=True)
 
 
-def _progress(observed: Observed, job: GVMTrainingJob, pods: list[Manifest]) -> Verdict:
+def _progress(observed: Observed, job: GVMTrainingJob, pods: list[Manifest]) -> ConditionState:
     if problem := trouble([pod for pod in pods if not is_leaving(pod)], observed.now):
         return _verdict(problem.reason, problem.message, is_trouble=True)
     if observed.uncreated:
@@ -206,6 +206,8 @@ def _template(job: Manifest) -> str:
     return str(job["metadata"]["labels"].get(TEMPLATE_LABEL))
 
 
-def _verdict(reason: str, message: str, *, holds: bool = False, is_trouble: bool = False) -> Verdict:
+def _verdict(reason: str, message: str, *, holds: bool = False, is_trouble: bool = False) -> ConditionState:
     kind = conditions.MODELS_COPIED
-    return Verdict(type=kind, status=holds, reason=reason, message=one_line(message, 1000), is_trouble=is_trouble)
+    return ConditionState(
+        type=kind, status=holds, reason=reason, message=one_line(message, 1000), is_trouble=is_trouble
+    )

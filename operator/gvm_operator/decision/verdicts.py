@@ -13,7 +13,7 @@ from gvm_api.status import JobStatus, RoleStatus
 from gvm_operator.children.placement import followers
 from gvm_operator.decision import conditions, nodes, reports
 from gvm_operator.decision.acceptance import Acceptance
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_operator.decision.failures import failure_of, silence
 from gvm_operator.decision.gang import Gang
 from gvm_operator.decision.observed import (
@@ -45,9 +45,9 @@ SERVERS_UNREACHABLE = "ServersUnreachable"
 """Reason why the servers are not ready: the learner waits, because none of them answers."""
 
 
-def accepted_verdict(acceptance: Acceptance) -> Verdict:
+def accepted_verdict(acceptance: Acceptance) -> ConditionState:
     """The condition Accepted."""
-    return Verdict(
+    return ConditionState(
         type=conditions.ACCEPTED,
         status=acceptance.reason == "Accepted",
         reason=acceptance.reason,
@@ -56,34 +56,38 @@ def accepted_verdict(acceptance: Acceptance) -> Verdict:
     )
 
 
-def rollout_verdict(observed: Observed, job: GVMTrainingJob, counts: RoleStatus) -> Verdict:
+def rollout_verdict(observed: Observed, job: GVMTrainingJob, counts: RoleStatus) -> ConditionState:
     """The condition RolloutReady."""
     if not job.spec.rollout.colocate:
         follows = names.ROLLOUT in followers(job, observed.access_modes)
         return ready_verdict(observed, conditions.ROLLOUT_READY, names.ROLLOUT, counts, follows_learner=follows)
     message = f"{counts.summary} servers in the learner's pod are ready"
     reason = "Ready" if counts.ready else "Starting"  # the learner's condition reports the pod's problems
-    return Verdict(type=conditions.ROLLOUT_READY, status=counts.ready > 0, reason=reason, message=message)
+    return ConditionState(type=conditions.ROLLOUT_READY, status=counts.ready > 0, reason=reason, message=message)
 
 
 def ready_verdict(
     observed: Observed, condition: str, role: str, counts: RoleStatus, *, follows_learner: bool = False
-) -> Verdict:
+) -> ConditionState:
     """Whether the pods of the servers or of the allocator are ready."""
     message = f"{counts.summary} pods are ready"
     if counts.ready >= counts.desired:
-        return Verdict(type=condition, status=True, reason="Ready", message=message)
+        return ConditionState(type=condition, status=True, reason="Ready", message=message)
     pods = _unready_pods(observed, role)
     lost = nodes.lost_pods(observed, role) if role == names.ALLOCATOR else []  # it is not replaced yet
     if problem := unreachable_node_trouble(lost):
-        return Verdict(type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True)
+        return ConditionState(
+            type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True
+        )
     uncreated = creation_trouble(observed.of_role("Deployment", role))
     if follows_learner and not uncreated and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
-        return Verdict(type=condition, status=False, reason="Starting", message=message)
+        return ConditionState(type=condition, status=False, reason="Starting", message=message)
     if problem := trouble(pods, observed.now) or uncreated:
-        return Verdict(type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True)
-    return Verdict(type=condition, status=False, reason="Starting", message=message + _starting_nodes_text(pods))
+        return ConditionState(
+            type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True
+        )
+    return ConditionState(type=condition, status=False, reason="Starting", message=message + _starting_nodes_text(pods))
 
 
 def _starting_nodes_text(pods: Sequence[Manifest]) -> str:
@@ -106,7 +110,7 @@ def _created_at(pod: Manifest) -> str:
     return str(pod["metadata"].get("creationTimestamp", ""))
 
 
-def unreachable_verdict(observed: Observed, learner: Gang) -> Verdict | None:
+def unreachable_verdict(observed: Observed, learner: Gang) -> ConditionState | None:
     """What the learner is waiting for, if it reports this and Kubernetes shows no problem with the servers' pods."""
     progress = observed.report_of(learner.attempt)
     pods = _unready_pods(observed, names.ROLLOUT)
@@ -120,14 +124,16 @@ def unreachable_verdict(observed: Observed, learner: Gang) -> Verdict | None:
     target = f"pod {named[0]['metadata']['name']} ({waiting.target})" if named else waiting.target
     message = one_line(f"{waiting.who} has been waiting for {target} since {since}: {waiting.cause}")
     kind = conditions.ROLLOUT_READY
-    return Verdict(type=kind, status=False, reason=SERVERS_UNREACHABLE, message=message, is_trouble=True)
+    return ConditionState(type=kind, status=False, reason=SERVERS_UNREACHABLE, message=message, is_trouble=True)
 
 
-def learner_verdict(observed: Observed, job: GVMTrainingJob, learner: Gang, roles: dict[str, RoleStatus]) -> Verdict:
+def learner_verdict(
+    observed: Observed, job: GVMTrainingJob, learner: Gang, roles: dict[str, RoleStatus]
+) -> ConditionState:
     """The condition LearnerRunning."""
 
-    def verdict(is_running: bool, reason: str, message: str, *, is_trouble: bool = False) -> Verdict:
-        return Verdict(
+    def verdict(is_running: bool, reason: str, message: str, *, is_trouble: bool = False) -> ConditionState:
+        return ConditionState(
             type=conditions.LEARNER_RUNNING, status=is_running, reason=reason, message=message, is_trouble=is_trouble
         )
 
@@ -181,41 +187,45 @@ def learner_verdict(observed: Observed, job: GVMTrainingJob, learner: Gang, role
     return verdict(False, "Starting", ((progress and progress.message) or f"the learner {activity}") + previous_failure)
 
 
-def _running_verdict(progress: Progress | None, progress_error: str) -> Verdict:
+def _running_verdict(progress: Progress | None, progress_error: str) -> ConditionState:
     kind, unknown = conditions.LEARNER_RUNNING, "the learner is running, but its progress cannot be read"
     if progress_error:
         message = f"{unknown} from the allocator: {progress_error}"
-        return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
+        return ConditionState(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
     activity = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
     if progress and not progress.max_iterations:
         activity = f"SFT {progress.sft.text}" if progress.sft else "before SFT"
     activity = with_warning(activity + reports.resumption_note(progress), progress.findings if progress else ())
-    return Verdict(type=kind, status=True, reason="Running", message=activity or f"{unknown} from the allocator")
+    return ConditionState(type=kind, status=True, reason="Running", message=activity or f"{unknown} from the allocator")
 
 
-def created_verdicts(observed: Observed) -> list[Verdict]:
+def created_verdicts(observed: Observed) -> list[ConditionState]:
     """The Created condition, which only exists once an object was missing. `with_refusals` may set it to False."""
     for claim in filter(is_leaving, observed.of_kind("PersistentVolumeClaim")):
         message = (
             f"somebody deleted PersistentVolumeClaim {claim['metadata']['name']}; copy its checkpoints now, because it "
             "goes when no pod uses it any more, and the run then starts from the beginning"
         )
-        return [Verdict(type=conditions.CREATED, status=False, reason="ClaimDeleted", message=message, is_trouble=True)]
+        return [
+            ConditionState(
+                type=conditions.CREATED, status=False, reason="ClaimDeleted", message=message, is_trouble=True
+            )
+        ]
     if conditions.find(observed.status.conditions, conditions.CREATED) is None:
         return []
-    return [Verdict(type=conditions.CREATED, status=True, reason="Created", message="all objects were created")]
+    return [ConditionState(type=conditions.CREATED, status=True, reason="Created", message="all objects were created")]
 
 
-def resumed_verdicts(status: JobStatus) -> list[Verdict]:
+def resumed_verdicts(status: JobStatus) -> list[ConditionState]:
     """The condition Suspended of a job that may run. It only exists once the job was suspended."""
     if conditions.find(status.conditions, conditions.SUSPENDED) is None:
         return []
-    return [Verdict(type=conditions.SUSPENDED, status=False, reason="Resumed", message="the job was resumed")]
+    return [ConditionState(type=conditions.SUSPENDED, status=False, reason="Resumed", message="the job was resumed")]
 
 
-def not_running_verdicts(reason: str) -> list[Verdict]:
+def not_running_verdicts(reason: str) -> list[ConditionState]:
     """The conditions of the three roles, if none of them has pods."""
     kinds = (conditions.ROLLOUT_READY, conditions.ALLOCATOR_READY, conditions.LEARNER_RUNNING)
     states = {"Suspended": "the job is suspended", "Starting": "the job waits for its model"}
     message = states.get(reason, "the run is finished")
-    return [Verdict(type=kind, status=False, reason=reason, message=message) for kind in kinds]
+    return [ConditionState(type=kind, status=False, reason=reason, message=message) for kind in kinds]

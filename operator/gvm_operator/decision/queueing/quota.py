@@ -16,7 +16,7 @@ from gvm_operator.children.workload import KUEUE_WORKLOAD, REQUEST_LABEL
 from gvm_operator.decision import conditions, stopping
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Action, Create, Delete, Patch, deletions
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_operator.decision.observed import Manifest, Observed, role_of
 from gvm_operator.decision.queueing import admission, priority, readiness, readmission
 from gvm_operator.decision.queueing.request import Request
@@ -92,25 +92,27 @@ def _finish(observed: Observed, status: JobStatus) -> list[Action]:
     existing = WorkloadState.of(observed)
     if not existing.exists or existing.holds("Finished"):
         return []
-    finished = Verdict(type="Finished", status=True, reason=status.phase, message=status.message)
+    finished = ConditionState(type="Finished", status=True, reason=status.phase, message=status.message)
     return _release(observed, finished) if existing.is_evicted else _status_update(observed, [finished])
 
 
-def _release(observed: Observed, *more: Verdict) -> list[Action]:
+def _release(observed: Observed, *more: ConditionState) -> list[Action]:
     existing = WorkloadState.of(observed)
     eviction = existing.condition("Evicted")
     reason, message = eviction["reason"], eviction["message"]
     verdicts = [
-        Verdict(type="QuotaReserved", status=False, reason="Pending", message=message),
-        Verdict(type="Admitted", status=False, reason="NoReservation", message="The workload has no reservation"),
-        Verdict(type="Requeued", status=reason in _KEEP_THEIR_PLACE, reason=reason, message=message),
-        Verdict(type="PodsReady", status=False, reason="WaitForStart", message="all pods are gone"),
+        ConditionState(type="QuotaReserved", status=False, reason="Pending", message=message),
+        ConditionState(
+            type="Admitted", status=False, reason="NoReservation", message="The workload has no reservation"
+        ),
+        ConditionState(type="Requeued", status=reason in _KEEP_THEIR_PLACE, reason=reason, message=message),
+        ConditionState(type="PodsReady", status=False, reason="WaitForStart", message="all pods are gone"),
     ]
     seconds = existing.execution_seconds(observed.now)
     return _status_update(observed, [*verdicts, *more], admission=None, accumulatedPastExecutionTimeSeconds=seconds)
 
 
-def _status_update(observed: Observed, verdicts: Sequence[Verdict], **fields: Any) -> list[Action]:
+def _status_update(observed: Observed, verdicts: Sequence[ConditionState], **fields: Any) -> list[Action]:
     existing = WorkloadState.of(observed)
     before = [Condition.model_validate(condition) for condition in existing.status.get("conditions") or ()]
     after = conditions.apply_verdicts(

@@ -3,20 +3,20 @@
 from gvm_api import names
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.decision import conditions
-from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.conditions import ConditionState
 from gvm_operator.decision.observed import Observed, is_ready, phase_of
 from gvm_operator.decision.queueing.state import WorkloadState
 
 
-def transition(observed: Observed, status: JobStatus) -> Verdict | None:
+def transition(observed: Observed, status: JobStatus) -> ConditionState | None:
     """The new condition, if it has to change. Kueue takes a missing one to mean that the job has yet to start."""
     existing, can_train = WorkloadState.of(observed), _can_train(observed, status)
     if not existing.holds("Admitted") or can_train == existing.holds("PodsReady"):
         return None
     if not can_train:
-        return Verdict(type="PodsReady", status=False, reason="WaitForRecovery", message="the job cannot train")
+        return ConditionState(type="PodsReady", status=False, reason="WaitForRecovery", message="the job cannot train")
     reason = "Recovered" if existing.condition("PodsReady").get("reason") == "WaitForRecovery" else "Started"
-    return Verdict(type="PodsReady", status=True, reason=reason, message="the job has the pods that it needs")
+    return ConditionState(type="PodsReady", status=True, reason=reason, message="the job has the pods that it needs")
 
 
 def _can_train(observed: Observed, status: JobStatus) -> bool:
