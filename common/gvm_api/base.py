@@ -22,7 +22,7 @@ Items = Annotated[tuple[_Item, ...], FailFast()]
 """A list in a request. Only its first wrong item is described, because an error takes far more memory than its item."""
 
 UNSET: Any = Field(default=None, exclude_if=lambda value: value is None)
-"""Default of a field that is not written out while it is unset, so that earlier releases can read the job."""
+"""Default of a field that is not written out while it is unset, so that a reader need not know the field."""
 
 
 class Contract(BaseModel):

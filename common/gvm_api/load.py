@@ -36,7 +36,7 @@ def load_job(path: Path, *, is_recorded: bool = False, skips_unknown: bool = Fal
 
     Args:
         path: the file.
-        is_recorded: whether a run stored it, perhaps under an earlier release. It then has that release's meaning, and
+        is_recorded: whether a run stored it. It is then migrated, keeps the meaning that it had, and
             rules about several fields, which may be newer, do not apply.
         skips_unknown: whether to ignore fields that only a later release knows.
 

@@ -51,7 +51,7 @@ class Forecast(Contract):
     share: float
     """The share of the considered prompts that is sampled for `realised`."""
     baseline: Interval | None = None
-    """`baseline: weighted` instead of groups, each in its best group size. None from a learner before 0.12.0."""
+    """`baseline: weighted` instead of groups, each in its best group size. None if the report lacks it."""
 
 
 class Quantiles(Contract):

@@ -76,7 +76,7 @@ def history_to_resume(job: GVMTrainingJob, run: RunDirectory) -> History:
     """The history of the run's last checkpoint. Raises like `History.read`."""
     try:
         recorded = run.read_job()
-    except InvalidJobError:  # the checkpoints have their own copies; before release 0.5.0, the job is taken as it is
+    except InvalidJobError:  # the checkpoints have their own copies; without those, the job is taken as it is
         recorded = job
     return History.read(run, recorded, until=max(run.find_checkpoints()))
 

@@ -34,7 +34,7 @@ class Period(NamedTuple):
     job: GVMTrainingJob
     last_iteration: int
     is_exact: bool = True
-    """False if it may have trained further, because releases before 0.8.0 did not record when a job was replaced."""
+    """False if it may have trained further, because the run has no record of when the job was replaced."""
 
 
 class Switch(NamedTuple):
@@ -120,7 +120,7 @@ def _known_periods(run: RunDirectory) -> list[Period]:
 
 def _checkpoint_jobs(run: RunDirectory) -> Iterator[tuple[int, GVMTrainingJob]]:
     for iteration, checkpoint in run.find_checkpoints().items():
-        with suppress(InvalidJobError):  # before release 0.5.0 it has none; damage is reported when it is loaded
+        with suppress(InvalidJobError):  # it may have none; damage is reported when it is loaded
             file = checkpoint / _JOB
             yield iteration, _as_recorded_in(file, load_job(file, is_recorded=True, skips_unknown=True))
 
@@ -175,7 +175,7 @@ def _values_text(change: Change) -> str:
 
 
 def without_skipped_sft(job: GVMTrainingJob, run: RunDirectory, lines: Sequence[IterationRecord]) -> GVMTrainingJob:
-    """The job without `sft` unless the records show its steps. A learner before release 0.8.0 skips that section."""
+    """The job without `sft` unless the records show its steps. A learner that does not know that section skips it."""
     if job.spec.sft is None or (lines and lines[0].sft and lines[0].sft.step):
         return job
     if lines and lines[0].iteration and (inputs := RunInputs.read(run.path)) and inputs.sft:  # the first line is lost

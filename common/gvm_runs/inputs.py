@@ -22,7 +22,7 @@ class _File(Contract):
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:
-        """The record in a folder. None if it has none, as before release 0.6.0. Raises ValueError if it is damaged."""
+        """The record in a folder. None if it has none. Raises ValueError if it is damaged."""
         file = folder / cls.FILE
         try:
             return cls.model_validate_json(file.read_bytes(), extra="ignore") if file.is_file() else None
@@ -47,7 +47,7 @@ class ModelOrigin(_File):
     sft: str | None = UNSET
     """`RunInputs.sft` of the run."""
     pins: RunPins | None = UNSET
-    """None before release 0.13.0."""
+    """What the run has pinned. None if the record lacks it."""
 
 
 class SourceJob(_File):
@@ -134,7 +134,7 @@ class ModelInput(Contract):
     files: dict[str, str] = Field(default_factory=dict)
     """Checksums of the configuration and the tokenizer, by file name."""
     num_parameters: int | None = UNSET
-    """Of the weights in `base`. None if they are not safetensors, and up to release 0.10.0."""
+    """Of the weights in `base`. None if they are not safetensors, or if the record lacks it."""
 
     def has_weights_of(self, other: ModelInput) -> bool:
         """Whether both have the same weights and adapter, regardless of their paths."""
@@ -187,21 +187,21 @@ class RunInputs(_File):
     training: str
     """Checksum of the training prompts."""
     template_columns: dict[str, str] = Field(default_factory=dict)
-    """Checksums of the tools and variables that their rows give the chat template. Empty before release 0.10.0."""
+    """Checksums of the tools and variables that their rows give the chat template. Empty if not recorded."""
     left_out: list[int] = Field(default_factory=list)
-    """Hashes of the training set's questions that the run keeps for evaluation. Empty before release 0.13.0."""
+    """Hashes of the training set's questions that the run keeps for evaluation. Empty if not recorded."""
     sft: str | None = UNSET
     """Checksum of the questions and responses for `sft`, as they were when the run began."""
     frame: PromptFrame | None = UNSET
-    """None for plain text, images and episodes, and before release 0.8.0."""
+    """None for plain text, images and episodes, and if the record lacks it."""
     placeholders: list[str] | None = UNSET
-    """The names in the first source's prompt template that stand for columns. None before release 0.13.0."""
+    """The names in the first source's prompt template that stand for columns. None if not recorded."""
     evaluation: dict[str, EvaluationInput] = Field(default_factory=dict)
     """The evaluation sets by name."""
     code: str = ""
     """Checksum of the user's modules for rewards and the environment."""
     columns: dict[str, str] = Field(default_factory=dict)
-    """Checksums of the training set's columns that this code reads, by name. Empty before release 0.7.0."""
+    """Checksums of the training set's columns that this code reads, by name. Empty if not recorded."""
 
     @property
     def code_fingerprint(self) -> str | None:

@@ -111,7 +111,7 @@ class RunModels:
 
     @cached_property
     def best(self) -> ChosenModel | None:
-        """The best good model, if it was kept. The records decide, as earlier releases and mirrors have no link."""
+        """The best good model, if it was kept. The records decide, because a mirror or a copy may lack the link."""
         iteration = self.good.best(self.iterations)
         return None if iteration is None else self._model_at(iteration, "best")
 
@@ -134,7 +134,7 @@ class RunModels:
     @property
     def has_finished(self) -> bool:
         """Whether the run has reached its end and written that model. For runs that have no status."""
-        # Release 0.11.0 did not wait for an evaluation to confirm a collapse.
+        # A stored run may have ended on a collapse that no evaluation confirmed.
         return self._is_final_current and (has_ended(self.spec, self._lines) or self.good.excludes_later_models)
 
     @cached_property
@@ -151,7 +151,7 @@ class RunModels:
 
     @cached_property
     def _final(self) -> int | None:
-        """The iteration of checkpoints/final. Before release 0.6.0 it is only known if the run has ended."""
+        """The iteration of checkpoints/final. Without its `ModelOrigin`, that is only known if the run has ended."""
         if not self.run.final_model.is_dir():
             return None
         if (origin := ModelOrigin.read(self.run.final_model)) is not None:

@@ -82,7 +82,7 @@ def _same(path: str) -> str:
 
 
 def _equal(path: str, *parents: str) -> str:
-    """A default that is written out, as in the jobs that earlier releases stored, equals one that is left out."""
+    """A default that is written out, as it may be in a stored job, equals one that is left out."""
     name = path.rpartition(".")[2]
     new, old = (f"{parent}.{'__function__' if name == 'function' else name}" for parent in parents)
     same = f"{new} == {old}"

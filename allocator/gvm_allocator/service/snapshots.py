@@ -69,7 +69,7 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
     if any(len(row) != len(content.columns) for row in content.rows):
         raise ValueError(f"a row does not have {len(content.columns)} columns; restore an unmodified snapshot")
     at = {column: place for place, column in enumerate(content.columns)}
-    # Counters that an earlier version did not have start at 0.
+    # Counters that the snapshot lacks start at 0.
     rows = [[row[at[column]] if column in at else 0 for column in COLUMNS] for row in content.rows]
     entries = tuple(Entry(identity=Identity(*e[:4]), digest=e[4], answer=e[5]) for e in content.entries)
     posterior = Posterior(content.ids, rows, content.models)

@@ -224,7 +224,7 @@ class Store:
         self._db.execute(f"PRAGMA user_version = {FORMAT}")  # last: a killed update is repeated
 
     def _update_columns(self) -> None:
-        """Update a file written by an earlier release. New counters start at 0."""
+        """Add the columns that the file lacks. New counters start at 0."""
         for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "models")):
             if column not in self._columns(table):
                 kind = "TEXT NOT NULL DEFAULT '[]'" if table == "jobs" else "NOT NULL DEFAULT 0"

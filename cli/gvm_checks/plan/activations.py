@@ -1,8 +1,18 @@
-"""What a forward pass keeps for the backward pass: transformers' layers with the learner's attention. Pure.
+"""Activation memory: the tensors that a forward pass saves for the backward pass, without recomputation. Pure.
 
-Every line is one layer's tensors for one token, in bytes. Tests compare them with what torch saves. Symbols: d is the
-width, a and p are the widths of all heads for queries and for keys and values, f is the width of the MLP, e the bytes
-of a value, and L a sequence's length. Linear attention has H heads, with keys of width k and values of width v.
+The functions count the bytes of one layer for one token, for transformers' layers with the learner's attention. Tests
+compare them with what torch saves. d is the hidden size, and e the bytes of a value. q and kv are the widths of all
+query heads and of all key-value heads. Linear attention has H heads, with keys of width k and values of width v.
+
+Example: a Llama layer has d = 4,096, an MLP of width 14,336, and 32 query heads and 8 key-value heads of width 128, so
+q = 4,096 and kv = 1,024. In bfloat16 (e = 2) with flash attention, it saves these bytes for a token:
+
+    two norms    2·((4 + 2 + 2)·4,096 + 4)             65,544
+    MLP          2·4·14,336                           114,688
+    attention    2·(2·4,096 + 2·1,024) + 4·32 + 1      20,609
+
+That is 200,841 bytes, so 32 such layers need 24.5 GiB for 4,096 tokens. The 4·32 are each head's log-sum-exp, and the 1
+is the token's share of the kernel's state.
 """
 
 import math
@@ -23,7 +33,9 @@ def kept_by_kind(shape: ModelShape, *, value_bytes: int, length: int, on_gpu: bo
     """
     e, details = value_bytes, shape.details
     factor, common = details.unmeasured_factor or 1, _norms(shape, e, length) + _mlp(shape, e)
-    full = recurrent = factor * (common + _attention(shape, e, length, on_gpu=on_gpu)) + _pairs(shape, e, length)
+    full = recurrent = factor * (common + _attention(shape, e, length, on_gpu=on_gpu)) + _attention_matrix(
+        shape, e, length
+    )
     if details.linear_attention:
         recurrent = factor * (common + _linear_attention(details.linear_attention, e, length))
     has_flash = on_gpu and e == 2
@@ -42,24 +54,27 @@ def backward_per_token(shape: ModelShape) -> int:
     return 8 * heads.num_value_heads * (heads.key_dim + heads.value_dim) if heads else 0
 
 
-def _scaled_bytes(shape: ModelShape, e: int) -> int:
-    """Gemma and Qwen3.5 multiply with a norm's weights in float32."""
+def _normalised_bytes(shape: ModelShape, e: int) -> int:
+    """Bytes of a normalised value. Gemma and Qwen3.5 multiply with a norm's weights in float32."""
     return 4 if shape.is_gemma or shape.details.linear_attention else e
 
 
 def _norms(shape: ModelShape, e: int, length: int) -> int:
-    """Inputs: a float32 copy and 1/σ. Outputs: both factors. Weights that are converted are kept once per sequence."""
-    d, scaled = shape.width, _scaled_bytes(shape, e)
-    size = 2 * ((4 + scaled + e) * d + 4)
+    """The RMS norms. Each saves its input in float32, 1/σ and the normalised values.
+
+    The output of a norm before attention or the MLP is saved too. Converted weights are saved once per sequence.
+    """
+    d, normalised = shape.width, _normalised_bytes(shape, e)
+    size = 2 * ((4 + normalised + e) * d + 4)
     if shape.norms_outputs:
-        size += 2 * ((4 + scaled) * d + 4)
+        size += 2 * ((4 + normalised) * d + 4)
     if shape.is_gemma or shape.details.linear_attention:
         size += math.ceil(4 * ((4 if shape.norms_outputs else 2) * d + 2 * shape.head_dim) / length)
     return size
 
 
 def _mlp(shape: ModelShape, e: int) -> int:
-    """Both inputs of the product, the activation and the product. Experts add their inputs, outputs and the router."""
+    """The gate and up projections, the activation and the product. Experts add their inputs, outputs and router."""
     d, details = shape.width, shape.details
     size = e * (4 * shape.mlp_width + 2 * d * shape.num_experts_used)
     if details.num_experts:
@@ -72,24 +87,24 @@ def _mlp(shape: ModelShape, e: int) -> int:
 
 def _attention(shape: ModelShape, e: int, length: int, *, on_gpu: bool) -> int:
     """Queries, keys, values and output, and the norms of the heads."""
-    a, p, details = shape.num_heads * shape.head_dim, shape.num_pairs * shape.head_dim, shape.details
+    q, kv, details = shape.num_heads * shape.head_dim, shape.num_pairs * shape.head_dim, shape.details
     if shape.softcaps_attention or details.keeps_products:  # with repeated keys and values
-        size = 4 * e * a
+        size = 4 * e * q
     elif on_gpu and e == 2 and not details.is_padded:  # flash attention
-        size = e * ((3 if details.copies_output else 2) * a + 2 * p) + 4 * shape.num_heads
+        size = e * ((3 if details.copies_output else 2) * q + 2 * kv) + 4 * shape.num_heads
     else:  # the output is copied from its kernel, and with a mask or on GPUs keys and values are repeated
-        size = e * (3 * a + 2 * (a if on_gpu or details.is_padded else p)) + 4 * shape.num_heads
+        size = e * (3 * q + 2 * (q if on_gpu or details.is_padded else kv)) + 4 * shape.num_heads
     if shape.is_fused:  # the values keep the other outputs of their matrix, from before the rotation
-        size += e * (a + p)
+        size += e * (q + kv)
     if shape.norms_heads or details.linear_attention:
-        size += (4 + _scaled_bytes(shape, e)) * (a + p) + 4 * (shape.num_heads + shape.num_pairs)
+        size += (4 + _normalised_bytes(shape, e)) * (q + kv) + 4 * (shape.num_heads + shape.num_pairs)
     if details.linear_attention:  # the gate and its product; in float32 the queries also keep the gate's input
-        size += (3 if e == 4 else 2) * e * a
+        size += (3 if e == 4 else 2) * e * q
     return size + math.ceil(_KERNEL_STATE / length)
 
 
-def _pairs(shape: ModelShape, e: int, length: int) -> int:
-    """What attention keeps for a token's pairs with all others: their products in each head, or a row of the mask."""
+def _attention_matrix(shape: ModelShape, e: int, length: int) -> int:
+    """What grows with the sequence's length: a token's attention scores in each head, or its row of the mask."""
     if shape.softcaps_attention or shape.details.keeps_products:
         return 8 * shape.num_heads * length
     return e * length if shape.details.is_padded else 0

@@ -104,5 +104,5 @@ def _hub_commits(chosen: ChosenModel) -> Mapping[str, str] | None:
 
 
 def checkpoint_format(checkpoint: Path) -> int:
-    """See `gvm_trainer.checkpoints.store.FORMAT`. 0 for release 0.1.0."""
+    """See `gvm_trainer.checkpoints.store.FORMAT`. 0 if the checkpoint states none."""
     return int(json.loads((checkpoint / "loop.json").read_bytes()).get("format", 0))

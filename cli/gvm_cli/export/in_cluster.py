@@ -98,7 +98,7 @@ def _records(name: str, namespace: str | None) -> tuple[JobSpec | None, int | No
 
 
 def recorded_parameters(models: RunModels) -> int | None:
-    """The size of the model that a run has trained. None for runs up to release 0.10.0."""
+    """The size of the model that a run has trained. None if the run has not recorded it."""
     inputs = RunInputs.read(models.run.path)
     return inputs.initial_model.num_parameters if inputs is not None else None
 

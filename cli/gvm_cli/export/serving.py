@@ -46,7 +46,7 @@ def _adapt_model(folder: Path, spec: JobSpec) -> Iterator[str]:
     if "torch_dtype" not in config or ("rope_parameters" in text and "rope_theta" not in text):
         from gvm_trainer.checkpoints import model_files
 
-        model_files.complete(folder, turn_end=None)  # earlier releases left out names that transformers 4 needs
+        model_files.complete(folder, turn_end=None)  # a stored model may lack names that transformers 4 needs
     if config.get("model_type") == "gemma3":
         from gvm_trainer.export.encoders import restore_gemma_names
 

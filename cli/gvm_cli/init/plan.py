@@ -34,7 +34,7 @@ class DataOptions:
 
     prompt_field: str = ""
     answer_field: str | None = None
-    """None if it is not given, because an empty one says that there are no answers."""
+    """The column with the answers. None if it was not given, and empty if the data has no answers."""
     prompt_template: str = ""
     answer_parts: str = ""
     reward: str = ""

@@ -148,7 +148,7 @@ def _numbers(base: Path) -> list[int]:
 
 
 def _job_name(run_dir: Path) -> str | None:
-    """The name in a job file, which may be from an older version. None if it cannot be read."""
+    """The name in a job file, which need not be a valid job. None if it cannot be read."""
     try:
         return str(yaml_format.load_all(RunDirectory(run_dir).job.read_text(encoding="utf-8"))[0]["metadata"]["name"])
     except OSError, ValueError, LookupError, TypeError:
@@ -295,7 +295,7 @@ def current_status(run_dir: Path, *, has_ended: bool) -> JobStatus:
         if status.phase == "Pending" and models.has_finished:
             status = JobStatus(phase="Succeeded")  # a copy of a cluster's run has no status
         if status.phase == "Succeeded":
-            return models.described_in(status)  # earlier releases called more models good
+            return models.described_in(status)  # the records decide which models are good
     if status.phase in (*TERMINAL, "Suspended"):
         return status
     return status.model_copy(update={"phase": "Suspended", "message": "it was killed, and can be resumed"})

@@ -53,12 +53,12 @@ class Run:
     job: GVMTrainingJob
     """The job that trained the last iteration."""
     status: JobStatus | None
-    """None if it was not recorded, as in a cluster, where the resource contains it."""
+    """The status that `gvm run` recorded. None in a cluster, where the resource contains it."""
 
     lines: tuple[IterationRecord, ...]
     num_unreadable: int
     inputs: RunInputs | None = None
-    """None before release 0.6.0."""
+    """The recorded inputs. None if the run has none."""
     switches: tuple[Switch, ...] = ()
 
     @property

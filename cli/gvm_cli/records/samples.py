@@ -1,6 +1,6 @@
 """Finds samples in a run's Parquet files, reading only the columns, rows and files that are needed.
 
-Runs of earlier versions lack some columns, which are taken from the plans instead.
+Columns that a file lacks are taken from the plans instead.
 """
 
 import contextlib

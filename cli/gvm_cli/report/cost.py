@@ -113,5 +113,5 @@ def _machines(run: Run, role: str) -> Table:
 
 
 def _sum_if_recorded(lines: Sequence[IterationRecord], read: Read) -> float:
-    """NaN if any record lacks the value, as in earlier versions, because the sum would be too small."""
+    """NaN if any record lacks the value, because the sum would be too small."""
     return total(lines, read) if lines and all(read(line) is not None for line in lines) else math.nan

@@ -72,7 +72,7 @@ def has_estimated_reward(lines: Iterable[IterationRecord]) -> bool:
 
 
 def reward_curve(lines: Sequence[IterationRecord]) -> list[float]:
-    """`training_reward` over a run, but never estimates mixed with the means of an earlier release's iterations."""
+    """`training_reward` over a run, but never estimates mixed with the means of iterations that have no estimate."""
     is_estimated = has_estimated_reward(lines)
     rewards = [line.reward_mean_uniform if is_estimated else line.reward_mean for line in lines]
     return [reward for reward in rewards if reward is not None]
@@ -93,7 +93,7 @@ def useful_shares(line: IterationRecord) -> tuple[float, float] | None:
         return line.useful_fraction, line.useful_fraction_uniform
     if "useful_fraction" in line.model_fields_set or line.num_samples == line.num_sampled:
         return None  # samples are not compared
-    # Release 0.10.0 counted any difference, which is the same unless rewards have a small term.
+    # A record without that key counts any difference, which is the same unless rewards have a small term.
     with_gradient, without_at_random = gradient_share([line]), line.zero_gradient_fraction_uniform
     if with_gradient is None or without_at_random is None:
         return None
@@ -136,7 +136,7 @@ def _count_groups(line: IterationRecord) -> tuple[float, int] | None:
         return None
     if line.num_with_gradient is not None:
         return line.num_with_gradient, num_sampled
-    # With a KL penalty, releases before 0.7.0 counted every group. That KL is still 0 at the first optimiser step.
+    # With a KL penalty, the fraction below counts every group. That KL is still 0 at the first optimiser step.
     if line.reference_kl or (line.step == 1 and line.zero_gradient_fraction == 0):
         return None
     return (1 - line.zero_gradient_fraction) * num_sampled, num_sampled

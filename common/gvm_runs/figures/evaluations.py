@@ -30,7 +30,7 @@ class SetResults(BaseModel):
     """Share of accepted responses by prompt ID."""
 
     rewards: dict[str, float] = {}
-    """Mean reward by prompt ID. Empty if no response was judged, and before release 0.6.0."""
+    """Mean reward by prompt ID. Empty if no response was judged, or if the file lacks them."""
 
     preview: list[dict[str, Any]] = []
     """One response to each of a few prompts, the same in every evaluation, as in latest_samples.json."""
@@ -55,7 +55,7 @@ class EvaluationResults(BaseModel):
 
 
 def read_results(run: RunDirectory, iteration: int) -> dict[str, SetResults]:
-    """An evaluation's results by set. Empty if the file is damaged or missing, as in runs up to release 0.4.0."""
+    """An evaluation's results by set. Empty if the file is damaged or missing."""
     try:
         return EvaluationResults.model_validate_json(run.evaluation_results(iteration).read_bytes()).sets
     except FileNotFoundError, ValidationError:
@@ -65,7 +65,7 @@ def read_results(run: RunDirectory, iteration: int) -> dict[str, SetResults]:
 def scores_of(lines: Sequence[IterationRecord], name: str) -> dict[int, EvaluationScore]:
     """By iteration, the scores on a set since its rows, its settings or the reward's code last changed.
 
-    A score of an earlier release has no fingerprints. It is taken to have the first ones that were recorded after it,
+    A score without fingerprints is taken to have the first ones that were recorded after it,
     unless its numbers of rows and samples show otherwise.
     """
     scores = {line.iteration: line.scores[name] for line in lines if name in line.scores}

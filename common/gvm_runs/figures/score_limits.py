@@ -11,7 +11,7 @@ from gvm_runs.figures.sft import score_before_sft, start_label
 def score_limits(
     score: EvaluationScore, other: EvaluationScore | None = None, where: str = "", *, with_unjudged: bool = True
 ) -> list[str]:
-    """The limits of a score, as clauses. What an earlier release did not record is never taken for 0.
+    """The limits of a score, as clauses. A figure that the record lacks is never taken for 0.
 
     Args:
         other: the score with which it is compared.

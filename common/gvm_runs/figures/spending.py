@@ -55,7 +55,7 @@ class Spending:
 
 
 def spending(line: IterationRecord) -> Spending | None:
-    """The spending so far, at the job's prices. None if there is none, or if a release before 0.4.0 started the run."""
+    """The spending so far, at the job's prices. None if there is none, or if the record lacks the work or prices."""
     if line.work_total is None or line.prices is None:
         return None
     prices = Prices(prefilled=line.prices.prefilled, trained=line.prices.trained)

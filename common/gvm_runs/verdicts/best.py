@@ -22,7 +22,7 @@ class Best:
         return self.iterations[-1]
 
     def latest_among(self, kept: Collection[int | None]) -> int | None:
-        """The latest of `iterations` that has a model. Releases before 0.6.0 kept the first."""
+        """The latest of `iterations` that has a model. A stored run may only have the first."""
         return next((iteration for iteration in reversed(self.iterations) if iteration in kept), None)
 
 

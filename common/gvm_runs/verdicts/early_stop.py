@@ -72,7 +72,7 @@ def score_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     stopped = f"stopped early after iteration {lines[-1].iteration}, because {reason}"
     if shortfall := GoodModels(spec, lines).shortfall(best.iteration):
         return f"{stopped}; {shortfall}"
-    # Releases before 0.6.0, whose scores have no fingerprint, only kept the first model of a tie.
+    # Among scores without a fingerprint, only the first model of a tie was kept.
     saved = {line.iteration for line in lines if any(score.fingerprint for score in line.scores.values())}
     model = RunDirectory(Path()).checkpoint(best.latest_among(saved) or best.iterations[0]) / "model"
     name = spec.evaluation.datasets[0].name

@@ -148,7 +148,7 @@ class GoodModels:
         """The good checkpoints that exist after a collapse, according to the records alone."""
         last, every = self._lines[-1], self._spec.storage.checkpoint_every_iterations or USUAL_INTERVAL
         newest = last.last_good_checkpoint
-        if "last_good_checkpoint" not in last.model_fields_set:  # an earlier release did not record it
+        if "last_good_checkpoint" not in last.model_fields_set:  # the record lacks it
             newest = self.last_good - self.last_good % every or None
         best = self._best_among(self._scores, until=self.last_good)
         return {iteration for iteration in (newest, best) if iteration is not None}

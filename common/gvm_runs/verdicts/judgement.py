@@ -1,7 +1,7 @@
 """Turns a run's records into findings.
 
 Findings about training rest on the newest iterations, and those about the model on the newest evaluation, so they end
-when their fault does. A figure that an earlier release did not record gives no finding.
+when their fault does. A figure that the record lacks gives no finding.
 """
 
 from collections.abc import Iterator, Sequence

@@ -181,7 +181,7 @@ def _count_among_right(cause: RejectionCause, line: IterationRecord) -> Count | 
 
 
 def _cut_off_and_rejected(line: IterationRecord) -> Count | None:
-    """Count the responses that were cut off and rejected. Records before release 0.7.0 only give a lower bound."""
+    """Count the responses that were cut off and rejected. A record without `rejections` gives a lower bound."""
     if line.rejections is not None or line.truncated_fraction is None:
         return _count_among_judged("cut_off", line)
     return Count(max(line.truncated_fraction - (line.accept_rate or 0.0), 0.0) * line.num_judged, line.num_judged)

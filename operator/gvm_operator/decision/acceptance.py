@@ -45,7 +45,7 @@ class Acceptance:
     """The spec to run, and the problems of the requested one."""
 
     job: GVMTrainingJob | None
-    """None if nothing can run."""
+    """The job that is to run. None if nothing can run."""
     reason: str = "Accepted"
     message: str = VALID
     warnings: tuple[str, ...] = ()
@@ -161,7 +161,7 @@ def _may_have_a_run(observed: Observed, job: GVMTrainingJob) -> bool:
 def _dropped_in_lists(manifest: Manifest) -> list[str]:
     """Dropped keys such as reward.parts[0].url. Before the start, nothing else shows that a rollback has lost one.
 
-    Other dropped keys only get a warning, because earlier releases ran such jobs.
+    Other dropped keys only get a warning, because a stored job may have them and must still run.
     """
     keys = [key for key in dropped_keys.dropped_keys(manifest) if key.location[0] == "spec"]
     return [dropped_keys.describe(key) for key in keys if any(isinstance(step, int) for step in key.location)]

@@ -107,7 +107,7 @@ def _with_image_noted(manifest: Manifest) -> Manifest:
 
 
 def _written_image(deployment: Manifest) -> str:
-    """The image that the operator gave a Deployment. Releases up to 0.11.0 did not note it."""
+    """The image that the operator gave a Deployment. Without a note of that, the one that it has."""
     return str((deployment["metadata"].get("annotations") or {}).get(IMAGE_ANNOTATION) or _image(deployment))
 
 
@@ -120,7 +120,7 @@ def _change(child: Manifest, wanted: Manifest) -> Manifest:
     if child["kind"] == "Deployment" and child["spec"].get("replicas") != wanted["spec"]["replicas"]:
         return {"spec": {"replicas": wanted["spec"]["replicas"]}}
     if child["kind"] == "ConfigMap":
-        # A file of an earlier release stays while it means the same, because that release's pods still read it.
+        # A file stays as it is while it means the same, because running pods may not understand another form.
         file = wanted["data"][JOB_FILE_NAME]
         is_same = (child.get("data") or {}).get(JOB_FILE_NAME) == file or job_in(child) == job_in(wanted)
         return {} if is_same else {"data": {JOB_FILE_NAME: file}}

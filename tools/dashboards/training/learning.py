@@ -318,7 +318,7 @@ def _off_policy() -> tuple[panels.Lines, ...]:
                 width=5,
             ),
             Query(_KL, "to old policy"),
-            # Learners before 0.3.0 expose 0 if they do not measure it.
+            # Stored series may have 0 where it was not measured.
             Query(f"{JOB.newest('gvm_reference_kl_nats')} != 0", "to reference"),
             Query(JOB.newest("gvm_teacher_kl_nats"), "to teacher"),
         ),

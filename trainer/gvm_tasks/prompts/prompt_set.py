@@ -74,7 +74,7 @@ class PromptSet:
         return (self.answers or hashlib.sha256(ids_and_answers(self.prompts)).hexdigest()) + self.questions
 
     def continues(self, checksum: str) -> bool:
-        """Whether a run that recorded `checksum` had these rows. Old checkpoints have only its start, or nothing."""
+        """Whether a run that recorded `checksum` had these rows. A checkpoint may have only its start, or nothing."""
         return self.checksum.startswith(checksum) or checksum == self.former_checksum
 
 

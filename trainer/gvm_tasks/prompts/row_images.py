@@ -41,7 +41,7 @@ class RowImages:
     dataset: DatasetSpec
     prompt_field: str
     image_field: str
-    """Empty if only the questions have images."""
+    """The column with the images. Empty if only the questions have images."""
     without_image: set[int] = field(default_factory=set, init=False)
     """Rows whose cell in `image_field` is empty, or has an empty entry."""
     _checked: dict[tuple[int, int], Image] = field(default_factory=dict, init=False)

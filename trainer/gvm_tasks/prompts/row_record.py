@@ -53,7 +53,7 @@ class RowRecord:
 
     @classmethod
     def read(cls, file: Path, checksum: str) -> Self | None:
-        """The record of the prompts with this checksum. None if the file does not have it, as before release 0.11.0."""
+        """The record of the prompts with this checksum. None if the file does not have it."""
         if not file.exists():
             return None
         try:

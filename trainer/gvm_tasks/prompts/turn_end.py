@@ -43,7 +43,7 @@ def closing_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:
 
 
 def _render(tokenizer: PreTrainedTokenizerBase, messages: list[dict[str, Any]]) -> str:
-    """Empty if the template rejects the conversation, or leaves out the answer. Some only read lists of parts."""
+    """The chat as text. Empty if the template rejects it or leaves out the answer. Some only read lists of parts."""
     as_parts: list[dict[str, Any]] = [
         message | {"content": [{"type": "text", "text": message["content"]}]} for message in messages
     ]

@@ -39,7 +39,7 @@ class Services:
             self._worked = set(json.loads(self._file.read_text(encoding="utf-8")))
 
     def judge(self, name: str, *, concurrency: int, is_http: bool, checksum: str = "") -> Service:
-        """A part of the reward. Earlier releases kept no names, but a run with a checkpoint had a working reward.
+        """A part of the reward. A run with a checkpoint had a working reward, even if it recorded no names.
 
         Args:
             checksum: identifies the user's files. If they have worked unchanged, any exception may mean an outage, such

@@ -16,7 +16,7 @@ from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
 
 _RATES = "known_rates.safetensors"
 _CHECKSUM = "known_rates.sha256"
-"""The only file that releases before 0.6.0 wrote."""
+"""A stored run may have only this file, and not the rates."""
 _OTHER_RATES = f"{FIELD}: these are not the rates with which this run started"
 
 
@@ -68,7 +68,7 @@ def _read(checkpoint: Path) -> KnownRates:
 
 
 def _reload_from_source(spec: JobSpec, sets: Sequence[Problems], checksum: str) -> KnownRates:
-    """Reload an older run's rates. Its release may have parsed them differently, so only a missing source fails."""
+    """Reload rates of which a run has only the checksum. Parsing may differ, so only a missing source fails."""
     source = spec.allocation.known_rates
     try:
         rates = load_known_rates(spec, sets=sets)

@@ -50,11 +50,11 @@ class Identity:
     place: str
     """Names the checkpoint, or the folder that has it, in messages."""
     job_text: str
-    """Empty if the job is unknown."""
+    """The recorded job file. Empty if the job is unknown."""
     is_same_run: bool
     """Whether the checkpoint belongs to the run directory that is about to resume."""
     inputs_text: str = ""
-    """The checkpoint's record of the inputs. Empty before release 0.6.0."""
+    """The checkpoint's record of the inputs. Empty if it has none."""
     inputs: RunInputs | None = None
     """The inputs as they are now, if they are to be compared."""
 
@@ -127,7 +127,7 @@ def record_identity(run_dir: Path, checkpoint: Path) -> None:
 def check_identity(job: GVMTrainingJob, inputs: RunInputs, run_dir: Path, checkpoint: Path) -> str:
     """See `Identity.check`. From now on the run directory has the checkpoint's ID."""
     checkpoint_run_id = run_id(checkpoint)
-    # Releases before 0.5.0 only recorded the job in the run directory.
+    # A checkpoint without an ID has no copy of the job either, so the run directory's counts.
     folder = checkpoint if checkpoint_run_id else run_dir
     identity = Identity(
         place=str(folder),

@@ -15,7 +15,7 @@ class Part(Protocol):
         """Write the file into a checkpoint, unless there is nothing to keep. Called in a thread between iterations."""
 
     def load(self, directory: Path) -> None:
-        """Read the file when the run resumes. A checkpoint of an earlier release, or of other settings, has none."""
+        """Read the file when the run resumes. A checkpoint may lack it, for example if it had other settings."""
 
 
 def save_parts(parts: Sequence[Part], directory: Path) -> None:

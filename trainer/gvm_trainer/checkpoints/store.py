@@ -62,7 +62,7 @@ class LoopState(Contract):
     """The state of the loop after an iteration."""
 
     format: Annotated[int, Field(le=FORMAT)] = 0
-    """Version of the whole checkpoint, which `Checkpoints.save` sets. Release 0.1.0 wrote none."""
+    """Version of the whole checkpoint, which `Checkpoints.save` sets. 0 if the file states none."""
     iteration: int
     step: int
     samples_total: int

@@ -106,5 +106,5 @@ def write_rows(run: RunDirectory, inputs: RunInputs, training: PromptSet) -> Non
 
 
 def training_fingerprints(run: RunDirectory) -> NDArray[np.int64] | None:
-    """`Problem.fingerprint` of each prompt that the run trains on, also in sft. None before release 0.6.0."""
+    """`Problem.fingerprint` of each prompt that the run trains on, also in sft. None if not recorded."""
     return np.fromfile(run.training_prompts, "<i8") if run.training_prompts.exists() else None

@@ -108,9 +108,9 @@ class Reporter:
         self._episode_fault = ""
         """Why episodes of the current iteration failed."""
         self._work_total: Work | None = Work()
-        """Total work up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
+        """Total work up to the newest record, which a checkpoint contains. None if the records lack it."""
         self._accounting: str | None = "shared_prefixes"
-        """None if the total includes work that was counted in another way."""
+        """How the total counts work. None if some of it was counted in another way."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
         self._mirror, self._models, self._troubles = mirror, models, troubles

@@ -195,7 +195,7 @@ def _with_template_columns(
 
 
 def _first_other_question(run: RunDirectory, training: PromptSet) -> str:
-    """Earlier releases only recorded the questions, and sorted them when a run with sft resumed."""
+    """For a run that has only recorded its questions, which may be sorted if it has resumed with sft."""
     if (recorded := training_fingerprints(run)) is None:
         return ""
     now = np.array(training.fingerprints)

@@ -125,7 +125,7 @@ class Records:
             self.write_metrics(saved)
 
     def name_code(self, code: str) -> None:
-        """Add `EvaluationScore.code` to the scores that lack it, because an earlier release recorded them."""
+        """Add `EvaluationScore.code` to the scores that lack it."""
         records = [json.loads(line) for line, _ in self._run.read_metrics(needs_newline=True).lines]
         scores = [score for record in records for score in (record.get("eval") or {}).values()]
         if unnamed := [score for score in scores if isinstance(score, dict) and "code" not in score]:

@@ -223,7 +223,7 @@ def _question_of(problem: Problem) -> tuple[str, ...]:
 
 
 def _recorded_form(row: WorkedRow) -> bytes:
-    """What the checksum has of a row. A question with one text keeps the form that release 0.8.0 recorded."""
+    """What the checksum has of a row. A question with one text has a short form, on which stored checksums rely."""
     first = row.turns[0]
     is_plain = len(row.turns) == 1 and len(first.message) == 2 and not first.pieces
     return json.dumps([row.problem.texts, first.message["content"] if is_plain else _turns_of(row)]).encode()

@@ -171,7 +171,7 @@ class Checkpointer:
         state = await (self._begin_run() if checkpoint is None else self._resume(checkpoint))
         run, trained = RunDirectory(self.run_dir), [*self.training.fingerprints, *self.sft_fingerprints]
         if checkpoint and self.spec.sft and (recorded := training_fingerprints(run)) is not None:
-            trained = sorted({*trained, *recorded.tolist()})  # a checkpoint of release 0.8.0 names no examples
+            trained = sorted({*trained, *recorded.tolist()})  # the checkpoint may name no examples
         await asyncio.to_thread(write_inputs, run, self.inputs, trained)
         await asyncio.to_thread(write_rows, run, self.inputs, self.training)
         self._wake_mirror()
@@ -354,7 +354,7 @@ class Checkpointer:
     async def _load(self, checkpoint: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""
         saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
-        # Release 0.1.0 recorded no checksum.
+        # Without a recorded checksum, only the number of prompts can show a change.
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts) + len(self.training.removed)
         if (is_shorter and not self.training.former_checksum) or not self.training.continues(saved.data_checksum):
             raise InvalidInputError.wrapping(other_prompts(self.spec))

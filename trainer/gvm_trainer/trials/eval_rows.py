@@ -80,7 +80,7 @@ class EvalRows:
             return self.training
         if (fingerprints := training_fingerprints(run)) is not None:
             return replace(self.training, fingerprints=fingerprints.tolist())
-        # Earlier releases only have a checksum of the training prompts, which depends on all sets with holdOut.
+        # That leaves a checksum of the training prompts, which depends on all sets with holdOut.
         newest = max(run.find_checkpoints().values(), default=None)
         checksum = json.loads((newest / "loop.json").read_bytes()).get("dataChecksum") if newest else None
         unchecked = "its evaluation sets have changed"

@@ -30,7 +30,7 @@ class TaskRow(NamedTuple):
     text: str
     """What the system and the user say."""
     form: Form | None
-    """None if no request for a form was recognised."""
+    """The form in which the prompt asks for the answer. None if no such request was recognised."""
     final: str
     """The first correct answer, without a solution around it. Empty if there is none."""
     kind: AnswerKind

@@ -193,7 +193,7 @@ class _Restore:
             key, is_same_run = f"{folder}/{JOB}", mirrored_id == run_id(self.files.path)
             if not is_same_run:
                 await self._check_prompts(folder, sizes)
-        else:  # releases before 0.5.0 only recorded the job beside the checkpoints
+        else:  # the job is then only recorded beside the checkpoints
             key, is_same_run = JOB, is_ours
         return Identity(
             place=self.bucket.url,

@@ -58,7 +58,7 @@ def write_share(gathered: Iterator[dict[str, Tensor]], directory: Path, write: W
 def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: bool = True) -> None:
     """Restore master weights, moments after `num_steps` steps, and the weights in the model's type.
 
-    `is_linked` is false for files of release 0.2.0, which were written without `_link_round_robin`.
+    `is_linked` is false for files that were written without `_link_round_robin`.
 
     Raises:
         InvalidInputError: the files do not contain everything, or are those of another model.
@@ -74,7 +74,7 @@ def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: b
 
 
 def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -> None:
-    """As `load_optimizer`, from a checkpoint of release 0.1.0."""
+    """As `load_optimizer`, from a checkpoint in DeepSpeed's own format."""
     shapes = {name: whole_shape(parameter) for name, parameter in _trained_parameters(engine.module)}
     _link_round_robin(engine)
     _restore(engine, read_optimizer(checkpoint, shapes), checkpoint, num_steps=num_steps)
@@ -103,7 +103,7 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
     places = {name: place for place, name in enumerate(parameters)}
     for name, kind, value in saved:
         if name not in parameters and is_other_part(engine.module.model, name.removeprefix("model.")):
-            continue  # earlier releases saved these too
+            continue  # a stored checkpoint may have these too
         if name not in parameters or whole_shape(parameters[name]) != tuple(value.shape):
             raise InvalidInputError(
                 "spec.model.path",

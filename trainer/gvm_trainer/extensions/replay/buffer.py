@@ -124,11 +124,11 @@ class ReplayBuffer:
         try:
             with safe_open(file, framework="numpy") as content:
                 metadata = content.metadata()
-                if metadata.get("reward", reward) != reward:  # earlier releases did not record it
+                if metadata.get("reward", reward) != reward:  # the file may lack it
                     logger.warning("the reward function was edited, so responses that it accepted before are discarded")
                     return
                 arrays = {name: content.get_tensor(name) for name in content.offset_keys()}
-                # Releases before 0.4.0 have the texts in the metadata.
+                # A file without that array has the texts in its metadata.
                 self._fill(arrays, arrays["prompts"].tobytes().decode() if "prompts" in arrays else metadata["prompts"])
         except (OSError, KeyError, ValueError, IndexError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error

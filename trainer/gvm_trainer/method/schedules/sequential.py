@@ -26,7 +26,7 @@ class Sequential(Schedule):
 
     focus: Focus
     spread: RewardSpread | None = None
-    """None unless prompts are chosen for the differences between their rewards."""
+    """The range of recent rewards. Only set if prompts are chosen for the differences between their rewards."""
     tuner: Tuner | None = None
     predictor: BudgetedPrediction | None = None
 

@@ -25,7 +25,7 @@ class RandomGroupsEstimate(Extension):
             for position, group in enumerate(batch.groups)
             if group.rollouts
         ]
-        if not chances or not chosen:  # rollouts that an earlier release drew ahead have no chances
+        if not chances or not chosen:  # rollouts from a checkpoint may have no chances
             return trained
         figures = self._estimates.estimate(chances, [group.accept_rate for group in batch.groups], chosen)
         return replace(trained, random_groups=figures)

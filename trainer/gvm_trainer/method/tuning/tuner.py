@@ -1,4 +1,16 @@
-"""Turns a run's measurements into the settings that save cost: the group size, and the prompts to read."""
+"""Chooses an iteration's group size, and how many prompts to embed, from moving averages of the run's samples.
+
+To *read* a prompt is to embed it: a forward pass gives the hidden states from which its acceptance rate is predicted.
+A *trial read* embeds a prompt that is sampled anyway, to find out whether such predictions are worth their cost.
+
+After an iteration, `observe_samples` updates the lengths of responses, and how often two accepted responses to a prompt
+are the same. Before the next, these go into a `CostModel`, from which `group_size.py` and `reading.py` decide.
+
+Example: the first iteration has 10 accepted responses of 100 tokens, and 30 rejected ones of 200. Their mean length is
+175, and one response of that length is added to each kind as a prior. So an accepted response is expected to have
+(1,000 + 175) / 11 = 107 tokens, and a rejected one (6,000 + 175) / 31 = 199. The next iteration's counts are added to
+0.9 times these: 9 accepted responses with 900 tokens, and 27 rejected ones with 5,400.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -41,11 +53,11 @@ class Tuner:
         self._selection = Selection(is_broad, spec.allocation.exploration)
         self._estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
         self._lengths: FloatArray = np.zeros((2, 2))
-        """Discounted tokens and numbers (columns) of accepted and of rejected responses (rows)."""
+        """Discounted sums: [[tokens, responses] that were accepted, [tokens, responses] that were rejected]."""
         self._duplicates: FloatArray = np.zeros(2)
         """Discounted sum of the duplicate probability of accepted responses, and their number."""
         self._sampled: FloatArray = np.zeros((3, 0))
-        """Estimated rates, lengths and shared tokens of the prompts that the last iteration sampled."""
+        """The last iteration's sampled prompts, shape (3, m): acceptance rates, lengths, and shared prefix lengths."""
         self._group_size = 1
         """The most samples that the last iteration drew of a prompt."""
         self._reading_budget = 0.0
@@ -59,11 +71,13 @@ class Tuner:
         return [self._considered_tokens]
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
-        """The settings, if the next sampled prompts are like the last ones."""
-        allocation, rates, prompt_tokens = self._spec.allocation, self._sampled[0], self._sampled[1:]
+        """The group size and its reason, assuming that the next sampled prompts are like the last ones."""
+        allocation = self._spec.allocation
+        rates, prompt_tokens = self._sampled[0], self._sampled[1:]
         if not allocation.selects:
             return SamplingSettings()
-        decision, (duplicates, num_accepted) = None, self._duplicates.tolist()
+        decision = None
+        duplicates, num_accepted = self._duplicates.tolist()
         p_duplicate = duplicates / num_accepted if num_accepted else 1.0
         # Cost only decides where the estimator could do with one sample. It is reckoned for the prompts that were last
         # sampled, because the next ones have not been chosen yet.
@@ -131,7 +145,7 @@ class Tuner:
             saved = load_arrays(directory / _DUPLICATES_FILE)
             self._duplicates, self._group_size = saved.get("alike", self._duplicates), int(saved.get("width", [1])[0])
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
-        self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
+        self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # the file may lack the shared tokens
 
     def _num_samples(self, num_prompts: int) -> float:
         return self._spec.allocation.samples_per_prompt * num_prompts
