@@ -155,8 +155,8 @@ class LearnerSpec(PodSpec):
     """AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4."""
 
     stop_on_collapse: Setup[bool] = True
-    """End the job if its model collapses. With an evaluation set, a fall of the reward only counts once an evaluation
-    confirms it. Either way, the job's model is the best good one; if there is none, the job is Stalled."""
+    """End the job if its model collapses. A large fall of the reward counts, unless a held-out score shows that the
+    model is fine. Either way, the job's model is the best good one; without one, the job fails."""
 
     warmup_steps: Learning[Annotated[int, Field(ge=0)]] = 0
     """Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs."""
