@@ -6,7 +6,7 @@ from gvm_api.status import Condition
 from gvm_operator.decision.conditions import (
     ROLLOUT_READY,
     SUSPENDED,
-    Verdict,
+    ConditionState,
     apply_verdicts,
     changed_at,
     find,
@@ -17,8 +17,8 @@ NOW = datetime(2026, 3, 2, 12, 0, tzinfo=UTC)
 LATER = NOW + timedelta(minutes=5)
 
 
-def ready(status: bool, reason: str = "Starting", message: str = "") -> Verdict:
-    return Verdict(type=ROLLOUT_READY, status=status, reason=reason, message=message)
+def ready(status: bool, reason: str = "Starting", message: str = "") -> ConditionState:
+    return ConditionState(type=ROLLOUT_READY, status=status, reason=reason, message=message)
 
 
 def test_verdict_becomes_a_condition_with_the_observed_generation() -> None:
@@ -48,7 +48,7 @@ def test_the_transition_time_moves_when_the_status_changes_and_only_then() -> No
 
 def test_conditions_without_a_new_verdict_keep_their_content_and_order() -> None:
     before = apply_verdicts(
-        (), [ready(False), Verdict(type=SUSPENDED, status=True, reason="x", message="y")], now=NOW, generation=1
+        (), [ready(False), ConditionState(type=SUSPENDED, status=True, reason="x", message="y")], now=NOW, generation=1
     )
     foreign = Condition(
         type="QuotaReserved",
@@ -74,7 +74,7 @@ def test_of_the_kubelet_s_two_messages_on_an_image_the_longer_one_stays() -> Non
 
 def test_a_condition_is_found_by_its_type() -> None:
     conditions = apply_verdicts(
-        (), [ready(True), Verdict(type=SUSPENDED, status=False, reason="x", message="y")], now=NOW, generation=1
+        (), [ready(True), ConditionState(type=SUSPENDED, status=False, reason="x", message="y")], now=NOW, generation=1
     )
     assert find(conditions, SUSPENDED) is conditions[1]
     assert find(conditions, "Failed") is None
