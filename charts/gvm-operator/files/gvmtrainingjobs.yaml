@@ -1794,8 +1794,8 @@ spec:
                     exclusiveMinimum: true
                   stopOnCollapse:
                     type: boolean
-                    description: End the job if its model collapses. With an evaluation set, a fall of the reward only counts once an evaluation confirms it. Either way, the job's model is the best good
-                      one; if there is none, the job is Stalled.
+                    description: End the job if its model collapses. A large fall of the reward counts, unless a held-out score shows that the model is fine. Either way, the job's model is the best good
+                      one; without one, the job fails.
                   warmupSteps:
                     type: integer
                     description: 'Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs.'
