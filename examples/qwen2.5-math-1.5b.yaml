@@ -1,7 +1,7 @@
 # Qwen2.5-Math-1.5B with GRPO and gvm_auto, on Big-Math: 215,000 problems, each with the rate at which Llama 3.1 8B
 # solved it. Two GPUs with 80 GB: a server and a learner. For other GPUs, gvm init sizes the same job.
-# This is a short run, so expect less than published results. It makes 180 updates on 184,000 samples. On this model and
-# at this learning rate, the GVM paper's GRPO makes 360 on 737,000, and Reinforce-Ada's (arXiv 2510.04996) makes 1,600
+# This is a short run, so expect less than published results. It makes 450 updates on 184,000 samples. On this model and
+# at a similar rate, the GVM paper's GRPO makes 360 on 737,000, and Reinforce-Ada's (arXiv 2510.04996) makes 1,600
 # on 819,000. Raise maxIterations to train as long.
 # Start it with kubectl apply -f examples/qwen2.5-math-1.5b.yaml, and follow it with gvm status --watch.
 apiVersion: gvm.rlhflow.dev/v1alpha1

@@ -17,7 +17,7 @@ _LOSSES: dict[str, Settings] = {
     "+dppo": {"algorithm.loss": "dppo"},
     "+decoupled": {"algorithm.loss": "clip", "algorithm.oldLogprobs": "learner"},
 }
-_AS_INIT: Settings = {
+AS_INIT: Settings = {
     "algorithm.name": "grpo",
     "algorithm.baseline": "group",
     "algorithm.replay.responsesPerIteration": 0,
@@ -32,7 +32,7 @@ def _prepare_digits(folder: Path) -> None:
     prepare(folder)
 
 
-_DIGITS = Study(
+DIGITS = Study(
     name="digits",
     task="digits-varied",
     prepare=_prepare_digits,
@@ -70,7 +70,7 @@ def _study(task: Study, *, per_update: int, num_updates: int, evaluate_every: in
     return replace(
         task,
         name=f"overlap-{task.name}",
-        job=task.job | _AS_INIT,
+        job=task.job | AS_INIT,
         designs=designs,
         seeds=task.seeds if rate else range(9200, 9206),
         final={},
@@ -79,7 +79,7 @@ def _study(task: Study, *, per_update: int, num_updates: int, evaluate_every: in
 
 
 STUDIES = [
-    _study(_DIGITS, per_update=64, num_updates=48, evaluate_every=8),
+    _study(DIGITS, per_update=64, num_updates=48, evaluate_every=8),
     _study(replace(examples.ARITHMETIC, first_rate=5e-5), per_update=64, num_updates=36, evaluate_every=6),
     # The rate was tuned for groups on this task. These seeds have held-out sets, and are not the recipe's.
     _study(

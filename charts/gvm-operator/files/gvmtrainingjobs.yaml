@@ -819,7 +819,7 @@ spec:
                     maximum: 131072
                   updatesPerIteration:
                     type: integer
-                    description: 'Optimiser steps per iteration. The iteration''s prompts are divided among them. Unset: 2 on GPUs and 4 on CPUs, or fewer for a small batch.'
+                    description: 'Optimiser steps per iteration. The iteration''s prompts are divided among them. Unset: one for 256 samples on GPUs and 32 on CPUs, up to 16, or fewer with maxStaleness.'
                     minimum: 1
                   weights:
                     type: string
@@ -1789,7 +1789,7 @@ spec:
                     - 3
                   learningRate:
                     type: number
-                    description: 'AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4.'
+                    description: 'AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4. More for large updates.'
                     minimum: 0
                     exclusiveMinimum: true
                   stopOnCollapse:
@@ -1798,7 +1798,7 @@ spec:
                       one; without one, the job fails.
                   warmupSteps:
                     type: integer
-                    description: 'Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs.'
+                    description: 'Optimiser steps over which the learning rate rises linearly. Unset: up to 10 on GPUs, 0 on CPUs.'
                     minimum: 0
                   learningRateSchedule:
                     type: string

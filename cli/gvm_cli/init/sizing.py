@@ -12,12 +12,14 @@ from gvm_checks.plan import remembered
 from gvm_checks.plan.cpus import estimate_on_cpus, leaner_settings
 from gvm_checks.plan.estimate import estimate
 from gvm_checks.plan.fields import Fields, with_fields
+from gvm_checks.plan.gpus import GPUS_PER_NODE
 from gvm_checks.plan.layout import cheapest_layout, node_gibibytes, unsized_layout
 from gvm_checks.plan.learner import PROCESS_MEMORY
 from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.resources import disk_requests, grace_period, sized_resources
 from gvm_checks.plan.workload import Assumptions, default_assumptions
+from gvm_cli.init.batch import with_best_batch
 from gvm_cli.init.budget import within_budget
 from gvm_cli.init.job_text import job_of, job_text
 from gvm_cli.init.lengths import mean_prompt_tokens, prompt_limit
@@ -102,12 +104,22 @@ def _on_gpus(recipe: Recipe, machine: Machine) -> _Sized:
     for process_memory in _PROCESS_MEMORIES:
         tighter = replace(machine, process_memory=process_memory)
         if fields := _first_that_fits(recipe, shape, tighter):
-            if recipe.gpu_hours:
-                lay_out = partial(_first_that_fits, shape=shape, machine=tighter)
-                price = partial(_gpu_hours, recipe, shape=shape, machine=tighter)
-                recipe, fields = within_budget(recipe, fields, lay_out=lay_out, price=price)
+            recipe, fields = _with_batch_and_length(recipe, fields, shape, tighter)
             return recipe, fields, list(_layout_notes(recipe, fields, shape, tighter))
     raise ValueError(_nothing_fits(recipe, shape, machine))
+
+
+def _with_batch_and_length(
+    recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine
+) -> tuple[Recipe, Fields]:
+    lay_out = partial(_first_that_fits, shape=shape, machine=machine)
+    price = partial(_gpu_hours, recipe, shape=shape, machine=machine)
+    best = recipe, fields
+    if machine.num_gpus > GPUS_PER_NODE:
+        best = with_best_batch(recipe, fields, lay_out=lay_out, price=price)
+    if recipe.gpu_hours and price(best[1]) > recipe.gpu_hours:
+        return within_budget(recipe, fields, lay_out=lay_out, price=price)
+    return best
 
 
 def _unsized_job(recipe: Recipe, machine: Machine, explanation: str) -> _Sized:

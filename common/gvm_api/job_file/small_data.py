@@ -12,7 +12,7 @@ from gvm_api.migrations.filled_in import was_filled_in
 from gvm_api.paths import is_stated
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
-from gvm_api.spec.defaults import USUAL_PROMPTS
+from gvm_api.spec.defaults import USUAL_PROMPTS, USUAL_UPDATES
 from gvm_api.wording import counted
 
 
@@ -22,7 +22,13 @@ def fits_itself(spec: JobSpec, max_prompts: int, *, is_new: bool = True) -> bool
     is_chosen = is_new and is_stated(spec, "algorithm.promptsPerIteration") and not was_filled_in(spec)
     has_default = algorithm.prompts_per_iteration == USUAL_PROMPTS and not is_chosen
     is_open = has_default or algorithm.samples_per_iteration is not None
-    return is_open and algorithm.updates_per_iteration <= max_prompts < algorithm.prompts_per_iteration
+    return is_open and (fewest_prompts(spec) if is_new else 1) <= max_prompts < algorithm.prompts_per_iteration
+
+
+def fewest_prompts(spec: JobSpec) -> int:
+    """One for each update. The many updates that follow from a large batch give way to small data."""
+    num_updates = spec.algorithm.updates_per_iteration
+    return num_updates if is_stated(spec, "algorithm.updatesPerIteration") else min(num_updates, USUAL_UPDATES)
 
 
 def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
@@ -82,7 +88,9 @@ def _keeping_size(spec: JobSpec, num_prompts: int) -> float:
 
 
 def _resized(spec: JobSpec, num_prompts: int, size: float) -> JobSpec:
-    algorithm = spec.algorithm.model_copy(update={"prompts_per_iteration": num_prompts, "samples_per_iteration": None})
+    num_updates = min(spec.algorithm.updates_per_iteration, num_prompts)
+    sizes = {"prompts_per_iteration": num_prompts, "samples_per_iteration": None, "updates_per_iteration": num_updates}
+    algorithm = spec.algorithm.model_copy(update=sizes)
     allocation = spec.allocation.model_copy(update={"samples_per_prompt": size})
     return spec.model_copy(update={"algorithm": algorithm, "allocation": allocation})
 

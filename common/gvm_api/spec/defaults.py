@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from gvm_api.errors import SpecError
 from gvm_api.job_models import SCHEME
 from gvm_api.paths import is_stated, section_at, with_default
+from gvm_api.spec import updates
 from gvm_api.spec.data import EvaluationDataset
 from gvm_api.spec.policies import GROUP
 from gvm_api.spec.roles import MAX_PROCESSES
@@ -30,10 +31,10 @@ ADAPTER_LEARNING_RATE: Final = 3e-5
 """For models of a billion parameters or more, with a warm-up. docs/tuning.md has the published sweeps."""
 USUAL_PROMPTS: Final = 1024
 """`promptsPerIteration` of a job that only states a budget per prompt."""
+USUAL_UPDATES: Final = 4
+"""Those of a job on CPUs whose batch is not large."""
 
-_MIN_SAMPLES_PER_UPDATE = 128
-_MAX_UPDATES_ON_GPUS = 2
-"""With more, overlap costs accuracy (benchmarks/results/policies.md)."""
+_WARMUP_STEPS = 10
 
 
 def _on_gpus(spec: JobSpec) -> bool:
@@ -75,12 +76,29 @@ def _prompts_per_iteration(spec: JobSpec) -> int:
     return min(max(math.ceil(round(num_samples / spec.allocation.samples_per_prompt, 6)), 1), MAX_PROMPTS)
 
 
+def _batch(spec: JobSpec) -> float:
+    return spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
+
+
+def _tuned_batch(spec: JobSpec) -> int:
+    return updates.TUNED_BATCH_ON_GPUS if _on_gpus(spec) else updates.TUNED_BATCH_ON_CPUS
+
+
 def _updates(spec: JobSpec) -> int:
-    algorithm = spec.algorithm
-    num_samples = algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
-    most = min(_MAX_UPDATES_ON_GPUS, num_samples // _MIN_SAMPLES_PER_UPDATE) if _on_gpus(spec) else 4
+    algorithm, num_samples = spec.algorithm, _batch(spec)
+    for_small_batch = min(2, 2 * num_samples // _tuned_batch(spec)) if _on_gpus(spec) else USUAL_UPDATES
+    wanted = max(for_small_batch, round(num_samples / _tuned_batch(spec)))
     num_groups = num_samples // (GROUP if algorithm.needs_groups or algorithm.fits_baseline else 1)
-    return max(1, int(min(most, num_groups, algorithm.prompts_per_iteration)))
+    most = updates.most_updates(algorithm.max_staleness)
+    return max(1, int(min(wanted, most, num_groups, algorithm.prompts_per_iteration)))
+
+
+def _growth(spec: JobSpec) -> float:
+    """1 for a job that only gives a budget per prompt, because its data may make the batch much smaller."""
+    algorithm = spec.algorithm
+    if algorithm.samples_per_iteration is None and not is_stated(spec, "algorithm.promptsPerIteration"):
+        return 1
+    return updates.growth(_batch(spec) / algorithm.updates_per_iteration, _tuned_batch(spec))
 
 
 def _staleness(spec: JobSpec) -> int:
@@ -100,7 +118,8 @@ def _loss(spec: JobSpec) -> str:
 def _learning_rate(spec: JobSpec) -> float:
     # What a CPU can train is small, and gets few steps.
     full, adapter = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if _on_gpus(spec) else (1e-5, 1e-4)
-    return full if spec.model.lora is None else adapter
+    tuned = full if spec.model.lora is None else adapter
+    return float(f"{tuned * math.sqrt(_growth(spec)):.2g}")
 
 
 def _threshold(spec: JobSpec) -> float | None:
@@ -147,8 +166,8 @@ DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "algorithm.samplesPerIteration": _samples_per_iteration,
     "allocation.samplesPerPrompt": _samples_per_prompt,
     "algorithm.promptsPerIteration": _prompts_per_iteration,
-    "algorithm.updatesPerIteration": _updates,
     "algorithm.maxStaleness": _staleness,
+    "algorithm.updatesPerIteration": _updates,
     "algorithm.loss": _loss,
     "algorithm.clipLow": lambda spec: 0.0003 if spec.algorithm.loss == "gspo" else 0.2,
     "algorithm.clipHigh": lambda spec: 0.0004 if spec.algorithm.loss == "gspo" else 0.2,
@@ -157,7 +176,7 @@ DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "storage.checkpointEveryIterations": lambda _: None,
     "learner.processesPerNode": lambda spec: min(max(spec.learner.resources.num_gpus, 1), MAX_PROCESSES),
     "learner.learningRate": _learning_rate,
-    "learner.warmupSteps": lambda spec: 10 if _on_gpus(spec) else 0,
+    "learner.warmupSteps": lambda spec: math.ceil(_WARMUP_STEPS / _growth(spec)) if _on_gpus(spec) else 0,
     "learner.adamEpsilon": lambda spec: ADAM_EPSILON if _on_gpus(spec) else 1e-8,
     "learner.gradientCheckpointing": lambda spec: _on_gpus(spec) or bool(spec.learner.offload_activations),
     "learner.microBatchTokens": lambda spec: max(16384, spec.longest_sequence),

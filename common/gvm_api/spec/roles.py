@@ -152,14 +152,15 @@ class LearnerSpec(PodSpec):
     gradients in float32."""
 
     learning_rate: Learning[Annotated[float, Field(gt=0)]] = 1e-6
-    """AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4."""
+    """AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4.
+    More for large updates."""
 
     stop_on_collapse: Setup[bool] = True
     """End the job if its model collapses. A large fall of the reward counts, unless a held-out score shows that the
     model is fine. Either way, the job's model is the best good one; without one, the job fails."""
 
     warmup_steps: Learning[Annotated[int, Field(ge=0)]] = 0
-    """Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs."""
+    """Optimiser steps over which the learning rate rises linearly. Unset: up to 10 on GPUs, 0 on CPUs."""
 
     learning_rate_schedule: Learning[Literal["constant", "linear", "cosine"]] = "constant"
     """How the learning rate changes after the warm-up. With linear and cosine it falls to 0 at the end of the run, so

@@ -67,8 +67,8 @@ class AlgorithmSpec(SpecPart):
     samplesPerIteration needs, or 1024 if the budget is only given per prompt; or all, if the data has fewer."""
 
     updates_per_iteration: Learning[Positive] = 1
-    """Optimiser steps per iteration. The iteration's prompts are divided among them. Unset: 2 on GPUs and 4 on CPUs,
-    or fewer for a small batch."""
+    """Optimiser steps per iteration. The iteration's prompts are divided among them. Unset: one for 256 samples on
+    GPUs and 32 on CPUs, up to 16, or fewer with maxStaleness."""
 
     weights: Learning[Weighting] = "prompt_mean"
     """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by the run's first

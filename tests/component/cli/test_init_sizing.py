@@ -371,3 +371,11 @@ def test_only_a_fleet_that_would_wait_for_the_longest_responses_samples_further_
     text, notes = sized(tmp_path, "Qwen3-8B", Machine(num_gpus=num_gpus, gpu="H100"), response_tokens=8192)
     assert parse_job(text, source="job").spec.algorithm.max_staleness == lead
     assert ("2 iterations ahead" in " ".join(notes)) == (lead == 2)
+
+
+def test_a_fleet_gets_a_larger_batch_and_the_samples_that_it_costs(tmp_path):
+    options = {"max_response_tokens": 30_000, "response_tokens": 4000}
+    texts = (sized(tmp_path, "Qwen3-8B", Machine(num_gpus=num, gpu="H100"), **options)[0] for num in (8, 64))
+    node, fleet = (parse_job(text, source="job").spec.algorithm for text in texts)
+    assert fleet.samples_per_iteration > node.samples_per_iteration
+    assert 1 < fleet.samples_per_iteration * fleet.max_iterations / (node.samples_per_iteration * 90) < 1.15

@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import json
+import time
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import SimpleNamespace
@@ -87,3 +88,11 @@ def test_only_with_a_lead_do_the_servers_load_in_mid_response(tmp_path, stalenes
             return await peers.connect_to_peers(stack, load_job(file), settings, None, None)
 
     assert asyncio.run(connected()).sync._mid_response is mid_response
+
+
+@pytest.mark.parametrize("staleness", [0, 1, 2])
+def test_the_servers_unused_time_includes_their_idle_time(tmp_path, staleness):
+    file = write_job(tmp_path, maxIterations=6, maxStaleness=staleness)
+    run(file, tmp_path / "run", update=nothing, draw=lambda _: time.sleep(0.05))
+    for line in RunDirectory(tmp_path / "run").read_metrics().records[1:]:
+        assert line.unused_rollout >= line.idle_rollout - 0.01, "they are read one after the other"

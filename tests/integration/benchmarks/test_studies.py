@@ -9,14 +9,14 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from benchmarks.studies import overlap, summary
+from benchmarks.studies import overlap, summary, updates
 from benchmarks.studies.__main__ import chosen_studies, new_parser
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import PUBLISHED, Record, read_records
 from benchmarks.studies.runner import complete
 from benchmarks.studies.speedup import intervals, speedups
 from benchmarks.studies.study import Design, Study, Trial, sampling
-from benchmarks.studies.tables import PAGE, table, with_table
+from benchmarks.studies.tables import PAGE, markdown, table, with_table
 from benchmarks.studies.tasks import STUDIES
 from job_cases import ROOT
 from tests.support.job_files import RAFT_JOB, read_job
@@ -150,6 +150,9 @@ def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
         cells = [row["speed-up in GPU hours"] for row in overlap.rows(study, records) if row["design"] != overlap.TODAY]
         assert cells
         assert [cell for cell in cells if cell.replace(" (none to none)", " |") not in PAGE.read_text()] == []
+    elif study in updates.STUDIES:
+        assert not progress.missing
+        assert markdown(list(updates.rows(study, records))) in PAGE.with_name("updates.md").read_text()
     elif records and not study.name.startswith("recipe"):  # `summary` writes the tables of the others
         pages = PAGE.read_text()
         assert not progress.missing

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from gvm_api.errors import SpecError
-from gvm_api.job_file.small_data import fits_itself
+from gvm_api.job_file.small_data import fewest_prompts, fits_itself
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
 from gvm_runs.pins import RunPins
 from gvm_tasks.prompts.files.folders import named_splits
@@ -74,7 +74,7 @@ def rows_to_hold_out(spec: JobSpec, source: int, problems: Problems) -> int:
     share, algorithm = shares(spec)[source], spec.algorithm
     most = _most_held_out(spec, source)
     can_shrink = fits_itself(spec, algorithm.prompts_per_iteration - 1)
-    needed = math.ceil(share * (algorithm.updates_per_iteration if can_shrink else algorithm.prompts_per_iteration))
+    needed = math.ceil(share * (fewest_prompts(spec) if can_shrink else algorithm.prompts_per_iteration))
     copies: Counter[int] = Counter()
     for problem in filter(None, map(problems.at, problems.rows.numbers)):
         copies[problem.gist] += 1

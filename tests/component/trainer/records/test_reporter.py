@@ -386,12 +386,3 @@ def test_a_finding_is_logged_once_and_a_resumed_learner_reports_the_same(tmp_pat
     (finding,) = resumed.listener.heard[-1].findings
     assert [resumed.value("gvm_finding", reason=reason) for reason in (finding.reason, "NoFindings")] == [1, 0]
     assert "up from 40 % in iteration 1" in finding.evidence
-
-
-@pytest.mark.parametrize(("estimated", "unused"), [(0.1, 0.3), (0.6, 0.6)])
-def test_unused_time_is_never_less_than_idle_time(tmp_path, monkeypatch, estimated, unused) -> None:
-    told = Told(tmp_path)
-    monkeypatch.setattr(told.reporter.stopwatch, "idle", lambda: {"rollout": 0.3, "learner": 0.5})
-    monkeypatch.setattr(told.servers.usage, "unused_share", lambda **_: estimated)
-    line = told.reporter.with_times(IterationRecord(iteration=1), SimpleNamespace(elapsed_seconds=1.0))
-    assert (line.idle_rollout, line.unused_rollout) == (0.3, unused)

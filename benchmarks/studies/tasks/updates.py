@@ -1,0 +1,89 @@
+"""How an iteration that is larger than the tuned batch should be trained on. `benchmarks.studies.updates` reports it.
+
+The rate is tuned for iterations of two small updates. A design such as `32x-8-lead-1` has iterations of 32 such
+batches, makes 8 updates from each, and has `maxStaleness: 1`. Its rate grows with the square root of an update's size,
+and its warm-up takes as many samples as before, unless its name ends in `-unscaled`.
+"""
+
+import math
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import NamedTuple
+
+from benchmarks.studies.study import Design, Study, sampling
+from benchmarks.studies.tasks import examples
+from benchmarks.studies.tasks.overlap import AS_INIT, DIGITS
+
+_BATCH, _WARMUP_STEPS = 32, 10
+
+
+class Shape(NamedTuple):
+    """An iteration of `size` tuned batches."""
+
+    size: int
+    updates: int
+    lead: int = 0
+    loss: str = "clip"
+    is_scaled: bool = True
+
+    @property
+    def name(self) -> str:
+        """The design's name."""
+        suffixes = "-dppo" * (self.loss == "dppo") + "-unscaled" * (not self.is_scaled)
+        return f"{self.size}x-{self.updates}-lead-{self.lead}{suffixes}"
+
+
+SMALL = Shape(2, 2)
+_LEADS = ((0, "clip"), (1, "clip"), (2, "dppo"))
+_EIGHT = [
+    *(Shape(8, updates, *lead) for lead in _LEADS for updates in (2, 8)),
+    Shape(8, 8, 1, "dppo"),
+    Shape(8, 8, 2, "clip"),
+    Shape(8, 2, is_scaled=False),
+]
+"""The rule was chosen from these, on the digits, which have too few prompts for larger iterations."""
+_BEFORE = Shape(8, 2, is_scaled=False)
+_RULE = [Shape(8, 8), Shape(8, 5, 1), Shape(8, 3, 2, "dppo")]
+_LARGER = [Shape(32, 16), Shape(32, 5, 1), Shape(32, 2), Shape(32, 32)]
+
+
+def _study(
+    name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range, num_batches: int = 192, tunes: bool
+) -> Study:
+    """Each run draws `num_batches` batches, and is evaluated six times. If it `tunes`, it must find `rate`."""
+
+    def design(shape: Shape) -> Design:
+        growth = shape.size / shape.updates if shape.is_scaled else 1
+        settings = sampling("gvm_auto", 0.5, _BATCH * shape.size) | {
+            "algorithm.maxStaleness": shape.lead,
+            "algorithm.loss": shape.loss,
+            "algorithm.updatesPerIteration": shape.updates,
+            "algorithm.maxIterations": num_batches // shape.size,
+            "evaluation.everyIterations": num_batches // shape.size // 6,
+            "learner.warmupSteps": math.ceil(_WARMUP_STEPS / growth),
+        }
+        scaled = None if tunes and shape == SMALL else float(f"{rate * math.sqrt(growth):.3g}")
+        return Design(settings, scaled, ["full_focus", "oldest_weights"])
+
+    return replace(
+        task,
+        name=f"updates-{name}",
+        job=task.job | AS_INIT | {"learner.stopOnCollapse": False},
+        designs={shape.name: design(shape) for shape in (SMALL, *shapes)},
+        seeds=seeds,
+        final={},
+        first_rate=rate,
+        references=[SMALL.name],
+    )
+
+
+STUDIES = [
+    _study("grid", DIGITS, _EIGHT, rate=1e-4, seeds=range(9300, 9303), tunes=True),
+    _study(
+        "arithmetic", examples.ARITHMETIC, [*_RULE, _BEFORE, *_LARGER], rate=5e-5, seeds=range(9310, 9313), tunes=True
+    ),
+    # The recipe's study tuned this rate for updates of the same size. These seeds have held-out sets, and are not its.
+    _study(
+        "first", examples.FIRST, [_RULE[1], _BEFORE], rate=2e-4, seeds=range(4312, 4315), num_batches=48, tunes=False
+    ),
+]

@@ -1,0 +1,61 @@
+"""Prints how many samples large iterations need for the same accuracy, from the updates studies' runs so far.
+
+    python -m benchmarks.studies.updates [--records FOLDER]
+
+The target is 75 % of what the small iterations gain. Below 1 is better, and intervals are of 95 % over paired seeds. A
+run counts as collapsed if an evaluation is 10 points below an earlier one.
+"""
+
+import argparse
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from statistics import fmean
+
+import numpy as np
+from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
+from benchmarks.studies.speedup import Speedup, accuracy_reached, intervals, speedups
+from benchmarks.studies.study import Study, Trial
+from benchmarks.studies.tables import learning_rate, markdown
+from benchmarks.studies.tasks.updates import SMALL, STUDIES
+
+_SHARE, _COLLAPSE = 0.75, 0.1
+_SAMPLES = MEASURES.index("samples")
+
+
+def rows(study: Study, records: Mapping[Trial, Record]) -> Iterator[dict[str, str]]:
+    """One for each design that has a seed in common with the small iterations."""
+    runs = {(trial.design, trial.seed): record for trial, record in records.items() if trial.split == "eval"}
+    for name in study.designs:
+        if not (seeds := [seed for seed in study.seeds if {(name, seed), (SMALL.name, seed)} <= runs.keys()]):
+            continue
+        ours = [runs[name, seed] for seed in seeds]
+        design, small = curves_of(ours), curves_of([runs[SMALL.name, seed] for seed in seeds])
+        start, accuracies = float(small[:, 0, -1].mean()), design[:, :, -1]
+        target = start + _SHARE * (accuracy_reached(small) - start)
+        lowest, highest = intervals(small, design, target)[_SAMPLES]
+        ratios = speedups(small, design, target)[_SAMPLES], highest, lowest
+        falls = (np.maximum.accumulate(accuracies, axis=1) - accuracies).max(1)
+        yield {
+            "design": name,
+            "learning rate": learning_rate(ours),
+            "accuracy": f"{start:.3f} to {fmean(run.accuracy for run in ours):.3f}",
+            "samples needed": "{} ({} to {})".format(*map(_inverse, ratios)),
+            "collapsed": f"{(falls >= _COLLAPSE).sum()} of {len(seeds)}",
+        }
+
+
+def _inverse(speedup: Speedup) -> str:
+    return f"{1 / speedup.ratio:.2f}" if speedup.ratio else "none"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--records", type=Path, default=PUBLISHED)
+    folder = parser.parse_args().records
+    for study in STUDIES:
+        if found := list(rows(study, read_records(folder / f"{study.name}.jsonl"))):
+            print(f"{study.name}\n\n{markdown(found)}\n")
+
+
+if __name__ == "__main__":
+    main()
