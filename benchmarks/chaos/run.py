@@ -107,6 +107,7 @@ class DisturbedRun:
 
     def _start(self) -> None:
         command = [sys.executable, "-m", "gvm_cli.main", "run", str(self.job), "--run-dir", str(self.run_dir)]
+        command.append("--static")  # the dry run refuses the fast task, which a copy of the question solves
         with self.run_dir.with_suffix(".log").open("ab") as log:
             variables = {
                 **os.environ,

@@ -77,6 +77,7 @@ def interrupt_run(job: dict[str, Any]) -> None:
     """Run a job in the working directory until it has a checkpoint and some iterations after it."""
     Path("job.yaml").write_text(yaml.safe_dump(job, sort_keys=False))
     command = [sys.executable, "-m", "gvm_cli.main", "run", "job.yaml", "--run-dir", "run"]
+    command.append("--static")  # the dry run refuses a task that a copy of the question solves
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
     end = time.monotonic() + _LIMIT_SECONDS
     while not Path(CHECKPOINT).exists() and process.poll() is None and time.monotonic() < end:
