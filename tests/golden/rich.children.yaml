@@ -18,7 +18,7 @@ data:
       namespace: research
       annotations:
         gvm.rlhflow.dev/derived: dataset.maxPromptTokens algorithm.baseline algorithm.samplesPerIteration
-          algorithm.promptsPerIteration algorithm.updatesPerIteration algorithm.maxStaleness
+          algorithm.promptsPerIteration algorithm.maxStaleness algorithm.updatesPerIteration
           algorithm.loss algorithm.clipLow algorithm.clipHigh rollout.concurrency evaluation.everyIterations
           storage.checkpointEveryIterations learner.learningRate learner.warmupSteps learner.adamEpsilon
           learner.gradientCheckpointing learner.microBatchTokens reward.acceptThreshold
@@ -60,7 +60,7 @@ data:
         baseline: group
         maxIterations: 200
         promptsPerIteration: 1024
-        updatesPerIteration: 2
+        updatesPerIteration: 16
         weights: prompt_mean
         maskTruncated: false
         loss: clip

@@ -73,7 +73,7 @@ def result(status: JobStatus, report: Progress | None) -> str:
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
     if report is not None and report.is_unchanged:
         return report.message
-    if progress.sft and not progress.max_iterations:
+    if progress.sft and not progress.iteration:
         return f"SFT {progress.sft.text}{_collapse_note(progress, report) if progress.has_no_good_model else ''}"
     start = progress.sft.accuracy_after if progress.sft else None
     after_sft = "" if start is None else f" ({start:.3f} after SFT)"

@@ -40,7 +40,7 @@ def test_samples_begin_with_the_new_code_unless_others_are_asked_for(files, aske
 
 def test_training_rewards_and_findings_begin_with_the_new_code(files):
     run = read_run(files.path)
-    assert ("reward", "0.25 → 0.5", "mean of the training samples") in summary.tiles(run)
+    assert ("reward", "0.25 → 0.5", "mean of the training samples, from iteration 3 on") in summary.tiles(run)
     drawn = {chart.on_page: curve.x for chart in CHARTS for curve in ChartData(run.lines).curves(chart)}
     assert (drawn["reward"], drawn["accuracy"], drawn["gradient-share"]) == ([3, 4], [3, 4], [1, 2, 3, 4])
     kept = []

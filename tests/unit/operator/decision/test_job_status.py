@@ -570,3 +570,8 @@ def test_the_status_shows_the_steps_of_sft_and_the_accuracy_that_it_reached() ->
 def test_a_status_keeps_its_queue_although_that_has_fields_which_are_gone():
     queue = {"spentSeconds": 7, "inheritedTopology": [], "ignoresTopology": False}
     assert read_status({"status": {"queue": queue}}).queue.spent_seconds == 7
+
+
+def test_a_job_of_sft_alone_shows_its_steps_as_its_result() -> None:
+    last = Progress(phase="Succeeded", sft={"step": 12, "maxSteps": 12, "accuracyAfter": 0.5})
+    assert reports.result(JobStatus(), last) == "SFT step 12/12, after 0.500"
