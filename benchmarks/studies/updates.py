@@ -2,8 +2,8 @@
 
     python -m benchmarks.studies.updates [--records FOLDER]
 
-The target is 75 % of what the small iterations gain. Below 1 is better, and intervals are of 95 % over paired seeds. A
-run counts as collapsed if an evaluation is 10 points below an earlier one.
+The targets are 75 % and 90 % of what the small iterations gain. Below 1 is better, and intervals are of 95 % over
+paired seeds. A run counts as collapsed if an evaluation is 10 points below an earlier one.
 """
 
 import argparse
@@ -18,7 +18,9 @@ from benchmarks.studies.study import Study, Trial
 from benchmarks.studies.tables import learning_rate, markdown
 from benchmarks.studies.tasks.updates import SMALL, STUDIES
 
-_SHARE, _COLLAPSE = 0.75, 0.1
+from gvm_cli.records.curves import FloatArray
+
+_SHARES, _COLLAPSE = (0.75, 0.9), 0.1
 _SAMPLES = MEASURES.index("samples")
 
 
@@ -31,17 +33,23 @@ def rows(study: Study, records: Mapping[Trial, Record]) -> Iterator[dict[str, st
         ours = [runs[name, seed] for seed in seeds]
         design, small = curves_of(ours), curves_of([runs[SMALL.name, seed] for seed in seeds])
         start, accuracies = float(small[:, 0, -1].mean()), design[:, :, -1]
-        target = start + _SHARE * (accuracy_reached(small) - start)
-        lowest, highest = intervals(small, design, target)[_SAMPLES]
-        ratios = speedups(small, design, target)[_SAMPLES], highest, lowest
+        targets = {share: start + share * (accuracy_reached(small) - start) for share in _SHARES}
         falls = (np.maximum.accumulate(accuracies, axis=1) - accuracies).max(1)
         yield {
             "design": name,
             "learning rate": learning_rate(ours),
             "accuracy": f"{start:.3f} to {fmean(run.accuracy for run in ours):.3f}",
-            "samples needed": "{} ({} to {})".format(*map(_inverse, ratios)),
+            **{f"samples to {100 * share:.0f} %": _needed(small, design, at) for share, at in targets.items()},
             "collapsed": f"{(falls >= _COLLAPSE).sum()} of {len(seeds)}",
         }
+
+
+def _needed(small: FloatArray, design: FloatArray, target: float) -> str:
+    ratio = _inverse(speedups(small, design, target)[_SAMPLES])
+    if len(design) == 1:
+        return ratio
+    lowest, highest = intervals(small, design, target)[_SAMPLES]
+    return f"{ratio} ({_inverse(highest)} to {_inverse(lowest)})"
 
 
 def _inverse(speedup: Speedup) -> str:

@@ -14,7 +14,7 @@ from benchmarks.studies.study import Design, Study, sampling
 from benchmarks.studies.tasks import examples
 from benchmarks.studies.tasks.overlap import AS_INIT, DIGITS
 
-_BATCH, _WARMUP_STEPS = 32, 10
+_BATCH, _NUM_BATCHES, _WARMUP_STEPS = 32, 192, 10
 
 
 class Shape(NamedTuple):
@@ -34,23 +34,20 @@ class Shape(NamedTuple):
 
 
 SMALL = Shape(2, 2)
+_UNSCALED = Shape(8, 2, is_scaled=False)
 _LEADS = ((0, "clip"), (1, "clip"), (2, "dppo"))
 _EIGHT = [
     *(Shape(8, updates, *lead) for lead in _LEADS for updates in (2, 8)),
     Shape(8, 8, 1, "dppo"),
     Shape(8, 8, 2, "clip"),
-    Shape(8, 2, is_scaled=False),
+    _UNSCALED,
 ]
 """The rule was chosen from these, on the digits, which have too few prompts for larger iterations."""
-_BEFORE = Shape(8, 2, is_scaled=False)
-_RULE = [Shape(8, 8), Shape(8, 5, 1), Shape(8, 3, 2, "dppo")]
-_LARGER = [Shape(32, 16), Shape(32, 5, 1), Shape(32, 2), Shape(32, 32)]
+_RULE = [Shape(8, 8), Shape(8, 5, 1), Shape(8, 3, 2, "dppo"), Shape(32, 16), Shape(32, 5, 1)]
 
 
-def _study(
-    name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range, num_batches: int = 192, tunes: bool
-) -> Study:
-    """Each run draws `num_batches` batches, and is evaluated six times. If it `tunes`, it must find `rate`."""
+def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range) -> Study:
+    """`rate` is the one that tuning finds for the small iterations."""
 
     def design(shape: Shape) -> Design:
         growth = shape.size / shape.updates if shape.is_scaled else 1
@@ -58,11 +55,11 @@ def _study(
             "algorithm.maxStaleness": shape.lead,
             "algorithm.loss": shape.loss,
             "algorithm.updatesPerIteration": shape.updates,
-            "algorithm.maxIterations": num_batches // shape.size,
-            "evaluation.everyIterations": num_batches // shape.size // 6,
+            "algorithm.maxIterations": _NUM_BATCHES // shape.size,
+            "evaluation.everyIterations": _NUM_BATCHES // shape.size // 6,
             "learner.warmupSteps": math.ceil(_WARMUP_STEPS / growth),
         }
-        scaled = None if tunes and shape == SMALL else float(f"{rate * math.sqrt(growth):.3g}")
+        scaled = None if shape == SMALL else float(f"{rate * math.sqrt(growth):.3g}")
         return Design(settings, scaled, ["full_focus", "oldest_weights"])
 
     return replace(
@@ -78,12 +75,6 @@ def _study(
 
 
 STUDIES = [
-    _study("grid", DIGITS, _EIGHT, rate=1e-4, seeds=range(9300, 9303), tunes=True),
-    _study(
-        "arithmetic", examples.ARITHMETIC, [*_RULE, _BEFORE, *_LARGER], rate=5e-5, seeds=range(9310, 9313), tunes=True
-    ),
-    # The recipe's study tuned this rate for updates of the same size. These seeds have held-out sets, and are not its.
-    _study(
-        "first", examples.FIRST, [_RULE[1], _BEFORE], rate=2e-4, seeds=range(4312, 4315), num_batches=48, tunes=False
-    ),
+    _study("digits", DIGITS, _EIGHT, rate=1e-4, seeds=range(9300, 9303)),
+    _study("arithmetic", examples.ARITHMETIC, [*_RULE, _UNSCALED], rate=5e-5, seeds=range(9310, 9311)),
 ]
