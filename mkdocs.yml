@@ -88,6 +88,7 @@ nav:
 - Results:
   - The recommended job against plain GRPO: benchmarks/results/recipe.md
   - Collapses: benchmarks/results/collapse.md
+  - Large batches: benchmarks/results/updates.md
   - Prediction on real word problems: benchmarks/results/prediction.md
   - Other policies: benchmarks/results/policies.md
   - Benchmark results: benchmarks/results/performance.md

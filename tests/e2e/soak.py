@@ -2,10 +2,11 @@
 
 The job has default probes, two servers, a lead of 2, evaluations and checkpoints. It begins under the previous release,
 and the operator is upgraded at once. Then nothing is disturbed for 40 minutes. After that each role is killed once,
-which gives it this release's image, and the job is left alone for the remaining time.
+which gives it this release's image, and the job is left alone for at least a third of the time.
 
 The test fails if a container restarts or a warning Event appears while the job is left alone, if memory, open files or
-the time of an iteration keep growing, or if a sample is lost. Prints one JSON object.
+the time of an iteration keep growing, or if a sample is lost. Growth in the previous release's pods is only reported.
+Prints one JSON object.
 """
 
 import argparse
@@ -117,14 +118,14 @@ def soak(report: Manifest, folder: Path, seconds: float, deploy_options: list[st
         until(lambda: status()["allocatorImage"] != image_of("allocator"), START_SECONDS, "the new operator")
         until_trained()
         assert status()["restarts"] == 0, status()
-    faults = leave_alone(report, "after the upgrade", min(60 * QUIET_MINUTES, 2 * seconds / 3))
+    faults = leave_alone(report, "after the upgrade", min(60 * QUIET_MINUTES, 2 * seconds / 3), ours=[SYSTEM])
     for victim in VICTIMS:
         with step(f"kill the {victim}", report):
             kill(victim)
             until(lambda: status()["restarts"] > 0, START_SECONDS, "the learner's restart")
             until_trained()
     assert (status()["restarts"], image_of("allocator")) == (1, status()["allocatorImage"]), status()
-    faults += leave_alone(report, "after the kills", max(end - time.monotonic(), seconds / 6))
+    faults += leave_alone(report, "after the kills", max(end - time.monotonic(), seconds / 3), ours=[SYSTEM, NAMESPACE])
     with step("count", report):
         suspend(START_SECONDS)
         gvm("download", NAME, "run", "--path", ".", folder=folder)
@@ -147,8 +148,8 @@ def until_trained() -> None:
     until(lambda: iteration() >= target and are_ready(), START_SECONDS, f"iteration {target}")
 
 
-def leave_alone(report: Manifest, name: str, seconds: float) -> list[str]:
-    """Measure all pods for a while. Returns the warnings, and what keeps growing."""
+def leave_alone(report: Manifest, name: str, seconds: float, *, ours: list[str]) -> list[str]:
+    """Measure all pods for a while. Returns the warnings, and what keeps growing in the namespaces of this release."""
     before, earlier_warnings, warnings = restarts(), warning_events(), {}
     measured: defaultdict[str, list[Manifest]] = defaultdict(list)
     first, begun = iteration(), time.monotonic()
@@ -165,7 +166,8 @@ def leave_alone(report: Manifest, name: str, seconds: float) -> list[str]:
         series = {figure: [value[figure] for value in values] for figure in ("memory_mib", "open_files")}
         if "learner" in pod or "rollout" in pod:  # the others mostly answer polls, at their own pace
             series["cpu_seconds_per_iteration"] = cpu_per_iteration(values)
-        faults += judge_growth(report[name], pod, series)
+        growing = judge_growth(report[name], pod, series)
+        faults += growing if pod.partition("/")[0] in ours else []
     return faults
 
 
