@@ -12,7 +12,7 @@ from gvm_api.migrations.filled_in import was_filled_in
 from gvm_api.paths import is_stated
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
-from gvm_api.spec.defaults import USUAL_PROMPTS, USUAL_UPDATES
+from gvm_api.spec.defaults import USUAL_PROMPTS, USUAL_UPDATES, update_growth
 from gvm_api.wording import counted
 
 
@@ -43,14 +43,17 @@ def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
 
 
 def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
-    """A warning if the data is too small for the batch."""
+    """A warning if the data is too small for the batch. A new run is refused if its default rate needs that batch."""
     small = fitted(spec, max_prompts)
     if _keeps_batch(spec, small):
         return []
+    batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
+    is_scaled = not is_stated(spec, "learner.learningRate") and update_growth(spec) > 1
     warning = SpecProblem(
         "spec.dataset",
         f"has only {counted(max_prompts, 'prompt')} for an iteration, {_batch_change(spec, small)}",
         "add data, or set algorithm.samplesPerIteration to the smaller number",
+        is_proved=is_scaled and 2 * small.algorithm.prompts_per_iteration * small.allocation.samples_per_prompt < batch,
     )
     return [warning, *idle_updates(small)]
 

@@ -93,8 +93,8 @@ def _updates(spec: JobSpec) -> int:
     return max(1, int(min(wanted, most, num_groups, algorithm.prompts_per_iteration)))
 
 
-def _growth(spec: JobSpec) -> float:
-    """1 for a job that only gives a budget per prompt, because its data may make the batch much smaller."""
+def update_growth(spec: JobSpec) -> float:
+    """See `updates.growth`. 1 for a job that only gives a budget per prompt, because its data decides the batch."""
     algorithm = spec.algorithm
     if algorithm.samples_per_iteration is None and not is_stated(spec, "algorithm.promptsPerIteration"):
         return 1
@@ -119,7 +119,7 @@ def _learning_rate(spec: JobSpec) -> float:
     # What a CPU can train is small, and gets few steps.
     full, adapter = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if _on_gpus(spec) else (1e-5, 1e-4)
     tuned = full if spec.model.lora is None else adapter
-    return float(f"{tuned * math.sqrt(_growth(spec)):.2g}")
+    return float(f"{tuned * math.sqrt(update_growth(spec)):.2g}")
 
 
 def _threshold(spec: JobSpec) -> float | None:
@@ -176,7 +176,7 @@ DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "storage.checkpointEveryIterations": lambda _: None,
     "learner.processesPerNode": lambda spec: min(max(spec.learner.resources.num_gpus, 1), MAX_PROCESSES),
     "learner.learningRate": _learning_rate,
-    "learner.warmupSteps": lambda spec: math.ceil(_WARMUP_STEPS / _growth(spec)) if _on_gpus(spec) else 0,
+    "learner.warmupSteps": lambda spec: math.ceil(_WARMUP_STEPS / update_growth(spec)) if _on_gpus(spec) else 0,
     "learner.adamEpsilon": lambda spec: ADAM_EPSILON if _on_gpus(spec) else 1e-8,
     "learner.gradientCheckpointing": lambda spec: _on_gpus(spec) or bool(spec.learner.offload_activations),
     "learner.microBatchTokens": lambda spec: max(16384, spec.longest_sequence),

@@ -124,8 +124,9 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     spec = accepted.job.spec
     assert fitting_warnings(spec, num_rows - min(500, num_rows // 10)) == []
     assert spec.algorithm.max_staleness in ((0,) if spec.rollout.colocate else (1, 2))
-    assert spec.algorithm.updates_per_iteration <= 2
-    assert spec.learner.learning_rate == (3e-5 if spec.model.lora else 1e-6)
+    assert (spec.algorithm.max_staleness + 1 / 2) * spec.algorithm.updates_per_iteration <= 8
+    batches = min(max(spec.algorithm.samples_per_iteration / spec.algorithm.updates_per_iteration / 256, 1), 8)
+    assert spec.learner.learning_rate == pytest.approx((3e-5 if spec.model.lora else 1e-6) * batches**0.5, rel=0.05)
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
     shape, assumed = model_shape(CONFIGS[name]), default_assumptions(spec)
     _, updates, _ = estimate(accepted.job, shape, gpu, assumed).stages

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gvm_api.job_file.small_data import fits_itself, fitted
+from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.spec import JobSpec
 
 ON_GPUS = {"learner": {"resources": {"limits": {"nvidia.com/gpu": 1}}}}
@@ -50,3 +50,13 @@ def test_a_budget_per_prompt_keeps_the_rate_and_still_fits_ten_rows():
     assert fits_itself(spec, 9)
     assert fitted(spec, 9).algorithm.updates_per_iteration == 9
     assert not fits_itself(spec_of({}, updatesPerIteration=16), 9), "stated updates are not lowered"
+
+
+@pytest.mark.parametrize(
+    ("batch", "num_prompts", "rate", "is_refused"),
+    [(4096, 222, None, True), (4096, 800, None, False), (4096, 222, 1e-6, False), (512, 50, None, False)],
+)
+def test_a_scaled_rate_is_refused_if_the_data_leaves_its_updates_small(batch, num_prompts, rate, is_refused):
+    sections = {"learner": ON_GPUS["learner"] | ({"learningRate": rate} if rate else {})}
+    problem, *_ = fitting_warnings(spec_of(sections, samplesPerIteration=batch, maxStaleness=2), num_prompts)
+    assert problem.is_proved == is_refused
