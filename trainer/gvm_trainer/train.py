@@ -64,7 +64,8 @@ def main() -> None:
 
 def _run() -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    logging.getLogger("httpx2").setLevel(logging.WARNING)  # it would log every request for samples, and to the hub
+    for client in ("httpx", "httpx2"):  # they would log every request for images, for samples, and to the model hub
+        logging.getLogger(client).setLevel(logging.WARNING)
     settings = env.learner_env()
     job = job_to_run(settings.job_file, settings.run_dir)
     if os.environ.get(TRIAL) == "eval":

@@ -29,9 +29,8 @@ from gvm_cli.plan.tables import run_cost
 
 _MUCH_CHEAPER = 0.8
 """Fewer GPUs are suggested if they need at most this share of the GPU hours."""
-_TRAINING = attrgetter(
-    "model.lora", "rollout.max_response_tokens", "algorithm.prompts_per_iteration", "allocation.samples_per_prompt"
-)
+_TRAINING = attrgetter("model.lora", "rollout.max_response_tokens")
+_BATCH = "algorithm.samplesPerIteration"
 _UNLIMITED = 2**60
 _PROCESS_MEMORIES = (PROCESS_MEMORY, PROCESS_MEMORY // 2, PROCESS_MEMORY // 4, 0)
 """The allowance for a process is not measured, so it shrinks before a job is refused."""
@@ -250,11 +249,15 @@ def _cheaper_fleet(recipe: Recipe, job: GVMTrainingJob, shape: ModelShape, machi
     """Notes if half of the GPUs, or a quarter and so on, would train the same job in far fewer GPU hours."""
     assumed = _assumptions(recipe, job.spec)
     best = planned = estimate(job, shape, machine.gpu, assumed)
+    usual = recipe if recipe.gpu_hours else replace(recipe, batch=None, max_iterations=None)
+    batch = recipe_fields(usual, machine.num_gpus)[_BATCH]
     while (machine := replace(machine, num_gpus=machine.num_gpus // 2)).num_gpus:
-        fields = _first_that_fits(recipe, shape, machine)
-        if not fields or _TRAINING((smaller := _as_it_runs(fields, recipe)).spec) != _TRAINING(job.spec):
+        fields = _first_that_fits(usual, shape, machine)
+        if not fields or fields[_BATCH] != batch or _TRAINING(job_of(fields).spec) != _TRAINING(job.spec):
             return
-        plan = estimate(smaller, shape, machine.gpu, assumed)
+        if not recipe.gpu_hours:
+            _, fields = _with_batch_and_length(usual, fields, shape, machine)
+        plan = estimate(_as_it_runs(fields, recipe), shape, machine.gpu, assumed)
         if plan.gpu_hours <= _MUCH_CHEAPER * best.gpu_hours:
             best, saved, time = plan, 1 - plan.gpu_hours / planned.gpu_hours, plan.run_seconds / planned.run_seconds
             yield f"With --gpus {machine.num_gpus} it would cost {saved:.0%} less, and take {time:.1f} times as long."

@@ -155,7 +155,7 @@ def test_init_names_fewer_gpus_only_if_they_cost_much_less(tmp_path):
         notes = " ".join(sized(tmp_path, "Qwen3-4B", machine, response_tokens=4000)[1])
         return int(re.search(r"most likely (\d+)", notes)[1]), re.findall(r"--gpus (\d+) it would cost (\d+)%", notes)
 
-    hours, suggestions = said(32)
+    hours, suggestions = said(64)
     num_gpus, saved = map(int, suggestions[-1])
     fewer_hours, further = said(num_gpus)
     assert (saved >= 20, further) == (True, [])

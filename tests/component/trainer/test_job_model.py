@@ -93,7 +93,7 @@ def test_the_final_message_is_only_left_if_the_run_has_every_model(monkeypatch):
 @pytest.mark.parametrize(
     ("uri", "said"),
     [
-        ("job://first/9", "has the models of these iterations: 3, 4"),
+        ("job://first/9", "has the models of these iterations: 2, 3, 4"),
         ("job://first/final", "the run has not finished"),
         ("job://first/4", "model/config.json of iteration 4 is missing or has changed"),
         ("job://other", "has no run"),

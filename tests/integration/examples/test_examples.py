@@ -104,10 +104,10 @@ def samples_per_iteration(spec: JobSpec) -> float:
 def test_the_1_5b_run_takes_two_gpus_and_a_quarter_of_the_paper_s_samples() -> None:
     spec = spec_of("qwen2.5-math-1.5b")
     assert num_gpus(spec) == (1, 1)
-    assert (spec.algorithm.name, spec.learner.learning_rate, spec.algorithm.kl_coefficient) == ("grpo", 1e-6, 0)
+    assert (spec.algorithm.name, spec.learner.learning_rate, spec.algorithm.kl_coefficient) == ("grpo", 1.3e-6, 0)
     assert samples_per_iteration(spec) * spec.algorithm.max_iterations == 1024 * 8 / 4 * 10 * 9
     assert (spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens) == (1024, 3072)
-    assert (spec.algorithm.max_staleness, spec.algorithm.updates_per_iteration) == (1, 2)
+    assert (spec.algorithm.max_staleness, spec.algorithm.updates_per_iteration) == (1, 5)
 
 
 def test_the_example_of_two_nodes_shards_over_sixteen_gpus() -> None:

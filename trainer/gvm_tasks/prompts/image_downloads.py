@@ -16,7 +16,7 @@ from functools import cache, partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import httpx2
+import httpx
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import Outage, OutageError, as_transient
@@ -30,7 +30,7 @@ _FETCH_SECONDS, _MOST_REDIRECTS = 30.0, 5
 _QUIET_RETRIES = 2
 """Retries of an image before its host is reported as unavailable. Busy hosts refuse single requests all the time."""
 
-_ssl_context = cache(httpx2.create_ssl_context)
+_ssl_context = cache(httpx.create_ssl_context)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -95,7 +95,7 @@ class Downloads:
     def _download_all(self, urls: Sequence[str]) -> None:
         """Stops at the first URL that fails. Its error is only raised if a row that the job uses needs it."""
         cancelled = threading.Event()
-        client = httpx2.Client(
+        client = httpx.Client(
             verify=_ssl_context(),
             timeout=_FETCH_SECONDS,
             max_redirects=_MOST_REDIRECTS,
@@ -111,7 +111,7 @@ class Downloads:
             finally:
                 cancelled.set()
 
-    def _download(self, client: httpx2.Client, cancelled: threading.Event, url: str) -> None:
+    def _download(self, client: httpx.Client, cancelled: threading.Event, url: str) -> None:
         host, outage, pause = urlsplit(url).hostname, None, 0.0
         for attempt in itertools.count(1):
             if cancelled.wait(pause):
@@ -153,20 +153,20 @@ class Downloads:
                     os.fsync(unfinished)
             file.with_suffix(".partial").replace(file)
 
-    def _check_host(self, request: httpx2.Request) -> None:
+    def _check_host(self, request: httpx.Request) -> None:
         if not any(fnmatchcase(request.url.host, host.lower()) for host in self._hosts):
             raise SpecError(
                 "", f"is on the host {request.url.host}", "download it, or allow that host in spec.dataset.imageHosts"
             )
 
 
-def _fetch(client: httpx2.Client, url: str) -> bytes:
+def _fetch(client: httpx.Client, url: str) -> bytes:
     """One attempt. The cause of its ValueError tells whether another attempt may succeed."""
     deadline, content = time.monotonic() + _FETCH_SECONDS, bytearray()
     try:
         with client.stream("GET", url, follow_redirects=True) as response:
             if not response.is_success:
-                cause = httpx2.HTTPStatusError("", request=response.request, response=response)
+                cause = httpx.HTTPStatusError("", request=response.request, response=response)
                 fix = "try again later, or download it" if as_transient(cause) else "correct its URL"
                 raise SpecError("", f"cannot be fetched (HTTP {response.status_code})", fix) from cause
             for chunk in response.iter_bytes():
@@ -174,7 +174,7 @@ def _fetch(client: httpx2.Client, url: str) -> bytes:
                 if len(content) > MOST_BYTES:
                     break
                 if time.monotonic() > deadline:
-                    raise httpx2.ReadTimeout(f"it takes more than {_FETCH_SECONDS:g} s")
-    except (httpx2.HTTPError, httpx2.InvalidURL) as error:
+                    raise httpx.ReadTimeout(f"it takes more than {_FETCH_SECONDS:g} s")
+    except (httpx.HTTPError, httpx.InvalidURL) as error:
         raise SpecError("", f"cannot be fetched ({type(error).__name__}: {error})", "check its URL") from error
     return bytes(content)

@@ -6,7 +6,7 @@ import os
 from string import Template
 from typing import Any
 
-import httpx2
+import httpx
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import Transient, of_response
@@ -39,9 +39,9 @@ class HttpReward:
         headers = {name: Template(value).safe_substitute(self._keys) for name, value in part.headers.items()}
         # Not compressed, so that the limit on a reply's size holds before it is unpacked.
         self._headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"} | headers
-        self._tls = httpx2.create_ssl_context()
-        self._idle: list[httpx2.AsyncClient] = []
-        """Idle clients with one connection each, because a pool looks at all its connections for each request."""
+        self._tls = httpx.create_ssl_context()
+        self._idle: list[httpx.AsyncClient] = []
+        """Idle clients with one connection each, because httpx's overhead is quadratic in the size of a pool."""
 
     async def __call__(self, completion: str, answer: Any, context: Context) -> Any:
         """Score one completion. Raises CallError if the request fails."""
@@ -51,19 +51,19 @@ class HttpReward:
         fields = {"prompt": context.question, "response": text, "label": answer, "row": context.row}
         episode = {"messages": context.ending.messages} if context.ending else {}
         body = json.dumps(fields | episode | self._part.arguments, default=str).encode()
-        client = self._idle.pop() if self._idle else httpx2.AsyncClient(verify=self._tls, timeout=None)
+        client = self._idle.pop() if self._idle else httpx.AsyncClient(verify=self._tls, timeout=None)
         try:
             async with asyncio.timeout(self._part.seconds):
                 return await self._post(client, body)
         except TimeoutError:
             raise CallError(took_longer(self._part.seconds), is_timeout=True, transient=Transient()) from None
-        except httpx2.HTTPError as error:
+        except httpx.HTTPError as error:
             message = self._redact(f"gave no reply ({type(error).__name__}: {error})")
             raise CallError(message, transient=Transient()) from None
         finally:
             self._idle.append(client)
 
-    async def _post(self, client: httpx2.AsyncClient, body: bytes) -> Any:
+    async def _post(self, client: httpx.AsyncClient, body: bytes) -> Any:
         async with client.stream("POST", str(self._part.url), content=body, headers=self._headers) as response:
             reply = bytearray()
             async for chunk in response.aiter_raw():

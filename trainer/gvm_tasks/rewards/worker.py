@@ -52,7 +52,7 @@ def load(
     if is_watched:
         connections.watch()
     if part.type == "http":
-        from gvm_tasks.rewards.service import HttpReward  # httpx2 would slow the start of all other workers
+        from gvm_tasks.rewards.service import HttpReward  # httpx would slow the start of all other workers
 
         service = HttpReward(part, field)
 

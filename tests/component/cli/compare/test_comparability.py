@@ -35,7 +35,7 @@ def write_run(
     spec: dict[str, Any] = {
         "model": {"path": "base"},
         "dataset": {"path": "train.jsonl"},
-        "algorithm": {"name": "raftpp", "seed": seed, "maxIterations": num_iterations},
+        "algorithm": {"name": "raftpp", "seed": seed, "maxIterations": num_iterations, "updatesPerIteration": 4},
         "learner": {"learningRate": 1e-6},
         "allocation": {"policy": policy, "samplesPerPrompt": 8},
     }
