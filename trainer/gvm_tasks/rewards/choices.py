@@ -19,6 +19,8 @@ _MARGINS = re.compile(rf"^(?:{_SPACE})+|(?:{_SPACE}|[.,;，；。]|(?<= )(?:or|a
 _NEXT_SENTENCE = re.compile(r"(?<!\b[A-Z])(?<!\b[A-Z][a-z])[.?] +(?=[A-Z][a-z]+ )")
 LABELLED = re.compile(r"(?:\\text\{)?\(?(?:\\text\{)?([A-J])\}?[).:]\s*\}?\s*(?!.*\b[A-J]\b)([^\s}].*)")
 """A letter with its value, as in "(B) 12"."""
+_VALUE_FIRST = re.compile(r"(?P<value>(?:(?!\b[A-J]\b).)*\S) ?\((?P<letter>[A-J])\)")
+_WITH_DASH = re.compile(r"(?P<letter>[A-J]) [-–—] (?!.*\b[A-J]\b)(?P<value>.+)")
 _REMARK = re.compile(r"(?:is|was|seems|must|should|would|as|because|since|which) ")
 _TOKEN = re.compile(r"[\d.]*\d|\\?[^\W\d]+|[^\s.,{}]")
 _LETTER = re.compile(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*")
@@ -39,6 +41,7 @@ class RightChoice(NamedTuple):
     ) -> bool:
         """Whether a response `gives` its value or its letter, and none of the response's readings names another."""
         letters = {self.letter, self.letter.upper()}
+        readings = [each if is_spelt(self.value, each) else _with_label(each) for each in readings]
         stated = [value for letter, value in map(letter_and_value, readings) if letter in letters]
         own = {*letters, self.value, letter_and_value(self.answer)[1]}
         is_named = any(is_equal(each, value) for value in stated for each in own)
@@ -53,11 +56,17 @@ class RightChoice(NamedTuple):
             return True
         if is_spelt(self.value, value):
             return False
-        alternatives = () if is_equal(self.value, value) else {value, *value.split(" or ")}
+        alternatives = () if letter and is_equal(self.value, value) else {value, *value.split(" or ")}
         return any(
             is_spelt(other, value) or any(is_equal(other, each) for each in alternatives)
             for other in self.others.values()
         )
+
+
+def _with_label(reading: str) -> str:
+    """Turns "8 (B)" and "B - 8" into the usual form, "B. 8"."""
+    pair = _VALUE_FIRST.fullmatch(reading) or _WITH_DASH.fullmatch(reading)
+    return f"{pair['letter']}. {pair['value']}" if pair else reading
 
 
 def letter_and_value(answer: str) -> tuple[str, str]:

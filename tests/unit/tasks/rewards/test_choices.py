@@ -131,3 +131,19 @@ def test_workers_see_the_choices_of_the_question_and_those_that_the_template_add
     dataset = DatasetSpec(path="rows.jsonl", prompt_template="{prompt}\n{options:A}")
     with Verifier(RewardSpec(workers=1, timeout_seconds=120)) as verifier:
         assert [json.loads(line)["reward"] for line in score_lines(lines, verifier, dataset)] == [1, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("given", "is_right"),
+    [("8 (B)", True), ("B - 8", True), ("8 (A)", False), ("7 (B)", False), ("A - 8", False), ("(A) or (B)", False)],
+)
+@pytest.mark.parametrize("answer", ["B", "8"])
+def test_a_letter_may_follow_its_value_or_precede_a_dash(given, is_right, answer):
+    question = "What is 3+5?\nA. 7\nB. 8\nC. 9"
+    assert boxed(question, given, answer) == is_right
+    assert ExactReward(offers=[question])(given, answer) == is_right
+
+
+def test_a_value_that_fits_two_choices_names_neither():
+    question = "How long?\nA. 0.5\nB. 50\nC. 5 m\nD. 5 cm"
+    assert [boxed(question, given, "D") for given in ("5", "5 cm", "D. 5")] == [False, True, True]
