@@ -134,7 +134,7 @@ class ModelInput(Contract):
     files: dict[str, str] = Field(default_factory=dict)
     """Checksums of the configuration and the tokenizer, by file name."""
     num_parameters: int | None = UNSET
-    """Of the weights in `base`. None if they are not safetensors, or if the record lacks it."""
+    """Number of parameters in `base`. None if its weights are not safetensors, or if the record lacks it."""
 
     def has_weights_of(self, other: ModelInput) -> bool:
         """Whether both have the same weights and adapter, regardless of their paths."""

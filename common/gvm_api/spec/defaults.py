@@ -32,7 +32,7 @@ ADAPTER_LEARNING_RATE: Final = 3e-5
 USUAL_PROMPTS: Final = 1024
 """`promptsPerIteration` of a job that only states a budget per prompt."""
 USUAL_UPDATES: Final = 4
-"""Those of a job on CPUs whose batch is not large."""
+"""`updatesPerIteration` of a job on CPUs with a batch of at most the default size."""
 
 _WARMUP_STEPS = 10
 

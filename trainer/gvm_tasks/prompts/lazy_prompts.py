@@ -138,7 +138,7 @@ def prompts_at(prompts: Sequence[Prompt], indices: Sequence[int]) -> list[Prompt
 
 
 def prompts_with_ids(prompts: Sequence[Prompt], ids: Container[str]) -> dict[str, Prompt]:
-    """Those of the prompts that have one of these IDs. Looks at all rows, but renders only those."""
+    """The prompts with these IDs, by ID. Reads every row, but renders only the matching ones."""
     every = (
         each.id
         for part in source_parts(prompts)

@@ -24,7 +24,7 @@ _NEVER_OFFERED = re.compile(
 _SYMBOL = re.compile(r"(?<![A-Za-z])(?:[a-z]|[A-Z]+)(?![A-Za-z])")
 _MOST_MARKERS, _FEWEST_VALUES, _NUM_READ = 3, 3, 40
 _LEAST_SHARE = 0.02
-"""Of the answers that are words. In a large set real ones recur too, but there are many of them, and each is rare."""
+"""A marker's smallest share of the answers that are words. Real words recur too in a large set, but each is rare."""
 
 
 def as_word(answer: Any) -> str:

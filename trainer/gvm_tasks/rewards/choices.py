@@ -43,8 +43,8 @@ class RightChoice(NamedTuple):
         letters = {self.letter, self.letter.upper()}
         readings = [each if is_spelt(self.value, each) else _with_label(each) for each in readings]
         stated = [value for letter, value in map(letter_and_value, readings) if letter in letters]
-        own = {*letters, self.value, letter_and_value(self.answer)[1]}
-        is_named = any(is_equal(each, value) for value in stated for each in own)
+        spellings = {*letters, self.value, letter_and_value(self.answer)[1]}
+        is_named = any(is_equal(each, value) for value in stated for each in spellings)
         if not is_named and (not stated or any(_goes_with(self.value, value) for value in stated)):  # not "B. 99"
             is_named = any(map(gives, {self.answer, self.value, *letters, f"{self.letter}. {self.value}"}))
         return is_named and not any(self._names_other(reading, is_spelt, is_equal) for reading in readings)

@@ -62,7 +62,7 @@ class SavedPlan(Contract):
 
     @property
     def ids(self) -> list[str]:
-        """Those of its prompts."""
+        """The IDs of the plan's prompts, in their order."""
         return [choice.id for choice in self.choices]
 
 

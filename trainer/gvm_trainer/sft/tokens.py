@@ -66,9 +66,9 @@ class ExampleTokenizer:
     def _as_episode(self, row: WorkedRow) -> WorkedRow:
         """The row with the environment's tools, unless it declares its own and is not a prompt of their episodes."""
         is_prompt = bool(self._tools) and self.spec.sft is not None and self.spec.sft.dataset is None
-        own = () if is_prompt or self.spec.dataset.show_tools is False else row.problem.tools
+        row_tools = () if is_prompt or self.spec.dataset.show_tools is False else row.problem.tools
         route = None if None in self._tools else str(row.prompt.row.get(ROUTE_COLUMN))
-        return row._replace(problem=row.problem._replace(tools=own or tuple(self._tools.get(route, ()))))
+        return row._replace(problem=row.problem._replace(tools=row_tools or tuple(self._tools.get(route, ()))))
 
     def _render(self, row: WorkedRow) -> RenderedRow | UnusableError:
         renderer = self.renderers[row.source]
