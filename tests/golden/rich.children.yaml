@@ -882,27 +882,11 @@ spec:
         - python
         - -c
         - |
-          import importlib.util, os, pathlib, runpy, sys, typing
-          def refuse(what):
-              message = 'InvalidInput: spec.learner.image: is of an earlier release, which does not know ' + what
-              message += '; build it again on the current image'
-              pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
+          import importlib.metadata, os, pathlib, runpy, sys
+          if (own := importlib.metadata.version('gvm-operator')) != 'VERSION':
+              message = 'InvalidInput: spec.learner.image: has gvm ' + own + '; build it again on the image of VERSION'
+              pathlib.Path(os.environ['GVM_TERMINATION_LOG']).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.seed', 'algorithm.updatesPerIteration', 'allocation', 'allocation.policy', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'learner', 'learner.adamEpsilon', 'learner.warmupSteps', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'reward', 'reward.acceptThreshold', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
-          from gvm_api.spec import JobSpec
-          def fields(kind):
-              named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}
-              return named or {name: inner for member in typing.get_args(kind) for name, inner in fields(member).items()}
-          def is_known(path, kind=JobSpec):
-              name, _, rest = path.partition('.')
-              return name in fields(kind) and (not rest or is_known(rest, fields(kind)[name]))
-          unknown = [path for path in settings if not is_known(path)]
-          unknown = [path for path in unknown if path.rpartition('.')[0] not in unknown]
-          if policy and importlib.util.find_spec('gvm_api.spec.policies'):
-              if policy not in importlib.import_module('gvm_api.spec.policies').BUILT_IN:
-                  unknown.append('allocation.policy: ' + policy)
-          if unknown:
-              refuse(', '.join(unknown))
           runpy.run_module('gvm_trainer.launch', run_name='__main__', alter_sys=True)
         env:
         - name: GVM_LOG_DIR

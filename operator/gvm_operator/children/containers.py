@@ -5,6 +5,7 @@ The local runner starts exactly these commands as processes, and the manifests w
 
 import json
 from collections.abc import Mapping
+from importlib.metadata import version
 from typing import Any
 
 from gvm_api import env, names, resolved
@@ -12,7 +13,6 @@ from gvm_api.gpu_time.server_memory import SHARE, SHARE_TAKEN, SLEEP_MODE, num_p
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, PodSpec
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_host import gpus
-from gvm_operator.children import image_check
 from gvm_operator.children.site import PORT, Site
 
 TOKEN_KEY = "token"
@@ -101,9 +101,14 @@ def learner(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         env.TERMINATION_LOG: site.termination_log,
         **_LISTEN,  # for /metrics
     }
-    command = image_check.learner_command(job.spec) if site.has_pods else ["python", "-m", "gvm_trainer.launch"]
+    command = of_this_release("gvm_trainer.launch") if site.has_pods else ["python", "-m", "gvm_trainer.launch"]
     operator_env = [*_values(variables), _token(job), _LEARNER_ID]
     return _container("learner", site.images.learner, site, job.spec.learner, command, operator_env)
+
+
+def of_this_release(module: str) -> list[str]:
+    """Run a module in the learner's image, unless that is of another release, which would skip fields that it lacks."""
+    return ["python", "-c", _OF_THIS_RELEASE.format(release=version("gvm-operator"), module=module, env=env)]
 
 
 def like_learner(job: GVMTrainingJob, site: Site, command: list[str]) -> dict[str, Any]:
@@ -112,6 +117,13 @@ def like_learner(job: GVMTrainingJob, site: Site, command: list[str]) -> dict[st
     return _container("learner", site.images.learner, site, job.spec.learner, command, _values(variables))
 
 
+_OF_THIS_RELEASE = """import importlib.metadata, os, pathlib, runpy, sys
+if (own := importlib.metadata.version('gvm-operator')) != '{release}':
+    message = '{env.INVALID_INPUT}spec.learner.image: has gvm ' + own + '; build it again on the image of {release}'
+    pathlib.Path(os.environ['{env.TERMINATION_LOG}']).write_text(message)
+    sys.exit(message)
+runpy.run_module('{module}', run_name='__main__', alter_sys=True)
+"""
 # All interfaces, because other pods connect from other machines. The local runner restricts it to the loopback.
 _LISTEN = {env.HOST: "0.0.0.0", env.PORT: str(PORT)}
 # The pod's UID, because an attempt has several pods if somebody deletes one, and their reports must not be mixed up.

@@ -12,11 +12,11 @@ from typing import Any
 from gvm_api import env, names
 from gvm_api.base import Manifest
 from gvm_api.errors import InvalidJobError, SpecError
-from gvm_api.job_models import SCHEME, JobModel
+from gvm_api.job_models import JobModel
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
 from gvm_host.user_code import relative_to
-from gvm_operator.children import containers, image_check, placement
+from gvm_operator.children import containers, placement
 from gvm_operator.children.labels import metadata
 from gvm_operator.children.pods import helper_template
 from gvm_operator.children.site import Site
@@ -76,7 +76,7 @@ def copy_job(job: GVMTrainingJob, site: Site, sources: Mapping[str, GVMTrainingJ
     Raises:
         SpecError: one of the named jobs has a volume that this job may not use.
     """
-    command = image_check.module_command("gvm_trainer.export.job_model", f"{SCHEME} paths")
+    command = containers.of_this_release("gvm_trainer.export.job_model")
     container = containers.like_learner(job, site, command)
     template = helper_template(job, names.MODEL_COPY, container, site, resources=_resources(job, site))
     pod, container = template["spec"], template["spec"]["containers"][0]
