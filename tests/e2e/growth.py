@@ -8,6 +8,8 @@ from numpy.typing import ArrayLike
 
 NUM_PARTS = 3
 FEWEST_VALUES = 3 * (NUM_PARTS + 1)
+_NOISE = 2
+"""Three levels of a steady series rise twice in one run of six, but rarely by this many times its scatter."""
 
 
 def levels(values: Sequence[float]) -> list[float]:
@@ -24,9 +26,16 @@ def levels(values: Sequence[float]) -> list[float]:
 
 
 def keeps_growing(values: Sequence[float], tolerance: float) -> bool:
-    """Whether each level exceeds the one before by more than this share, and the series has not levelled off."""
-    rises = all(after > (1 + tolerance) * before for before, after in pairwise(levels(values)))
-    return rises and not _has_levelled_off(values, tolerance)
+    """Whether each level exceeds the one before by more than this share, beyond the noise, and has not levelled off."""
+    found = levels(values)
+    rises = all(after > (1 + tolerance) * before for before, after in pairwise(found))
+    return rises and found[-1] - found[0] > _NOISE * _scatter(values) and not _has_levelled_off(values, tolerance)
+
+
+def _scatter(values: Sequence[float]) -> float:
+    """How much neighbouring measurements differ, apart from a trend, as open connections make open files do."""
+    steps = np.diff(values)
+    return float(np.median(np.abs(steps - np.median(steps))))
 
 
 def _has_levelled_off(values: Sequence[float], tolerance: float) -> bool:

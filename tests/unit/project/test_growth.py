@@ -50,3 +50,11 @@ def test_steady_growth_is_found_under_load():
 def test_too_few_values_are_not_judged():
     with pytest.raises(ValueError, match="too few"):
         GROWTH["keeps_growing"]([1, 2, 3], 0.3)
+
+
+@pytest.mark.parametrize(("leaked", "low", "high"), [(0, 0, 0.02), (15, 0.9, 1)])
+def test_connections_that_come_and_go_are_no_leak_and_hide_none(leaked, low, high):
+    """Of 61 measurements. A socket in every five iterations is 15 within the shorter phase of a soak."""
+    generator = np.random.default_rng(0)
+    runs = 110 + generator.integers(0, 6, (400, 61)) + np.floor(np.linspace(0, leaked, 61))
+    assert low <= np.mean([GROWTH["keeps_growing"](list(run), 0.0) for run in runs]) <= high
