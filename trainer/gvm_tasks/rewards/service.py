@@ -56,12 +56,14 @@ class HttpReward:
             async with asyncio.timeout(self._part.seconds):
                 return await self._post(client, body)
         except TimeoutError:
+            await client.aclose()  # a cancelled call can leave its connection in use for ever
             raise CallError(took_longer(self._part.seconds), is_timeout=True, transient=Transient()) from None
         except httpx.HTTPError as error:
             message = self._redact(f"gave no reply ({type(error).__name__}: {error})")
             raise CallError(message, transient=Transient()) from None
         finally:
-            self._idle.append(client)
+            if not client.is_closed:
+                self._idle.append(client)
 
     async def _post(self, client: httpx.AsyncClient, body: bytes) -> Any:
         async with client.stream("POST", str(self._part.url), content=body, headers=self._headers) as response:
