@@ -17,7 +17,7 @@ from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.records.startup import Startup
-from gvm_trainer.steps.checkpointing import prepare
+from gvm_trainer.steps.starting_point import prepare
 
 
 def inputs_of(job: GVMTrainingJob) -> RunInputs:
@@ -81,7 +81,7 @@ class MirroredRun:
     def restore(self) -> str:
         """Start as a learner does, with the newest checkpoint of the volume and the mirror."""
         with mock.patch(
-            "gvm_trainer.steps.checkpointing.connect", return_value=self.bucket
+            "gvm_trainer.steps.starting_point.connect", return_value=self.bucket
         ):  # its keys are only read once
             warning = asyncio.run(prepare(self.job, self.path, self.checkpoints, self.startup, inputs_of(self.job)))
         if (latest := self.checkpoints.latest()) is not None:

@@ -59,7 +59,7 @@ from gvm_trainer.sft.examples import FILE, Examples, choose_examples, example_to
 from gvm_trainer.sft.resuming import resumed_examples
 from gvm_trainer.sft.rows import WorkedRows
 from gvm_trainer.sft.tokens import ExampleTokenizer
-from gvm_trainer.steps.checkpointing import go_back, prepare, uploader_of
+from gvm_trainer.steps.starting_point import go_back, prepare, uploader_of
 
 logger = logging.getLogger(__name__)
 

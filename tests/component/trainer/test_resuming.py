@@ -23,7 +23,7 @@ from gvm_trainer.checkpoints.inputs import UNRECORDED
 from gvm_trainer.checkpoints.mirror import bucket, restoring
 from gvm_trainer.checkpoints.mirror.bucket import MirrorError, connect
 from gvm_trainer.checkpoints.mirror.uploading import TakenError
-from gvm_trainer.steps.checkpointing import prepare
+from gvm_trainer.steps.starting_point import prepare
 
 SEED, RATE = "spec/algorithm/seed", "spec/learner/learningRate"
 DEADLINE = {"spec/runPolicy/outageDeadlineSeconds": 20}

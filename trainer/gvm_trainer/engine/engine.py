@@ -38,7 +38,7 @@ from gvm_trainer.engine.measurements import Measurements
 from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.fusion import Fusion
-from gvm_trainer.engine.model.fusion_check import fusion_fault
+from gvm_trainer.engine.model.fusion_check import checked_fusion
 from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
@@ -96,7 +96,12 @@ class Engine:
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
         self._check_forward_passes()
-        self.fusion = self._checked_fusion() if spec.learner.compile else None
+        self.fusion: Fusion | None = None
+        if spec.learner.compile:
+            self._begin_update(0.0)
+            self.fusion = checked_fusion(
+                self.policy, spec.learner, gang.device, shares_prefixes=self.shares_prefixes, warn=self.warnings.append
+            )
 
     def _check_forward_passes(self) -> None:
         self.engine.eval()
@@ -112,20 +117,6 @@ class Engine:
             self.engine.optimizer.empty_partition_cache()
         if warning := kernel_warning(self.policy.model.config, self.gang.device):
             self.warnings.append(warning)
-
-    def _checked_fusion(self) -> Fusion | None:
-        """None if compiling does not work. Ranks need not agree on that, because compiled code has no collectives."""
-        fusion, learner = Fusion(self.policy), self.spec.learner
-        if learner.zero_stage == 3 or not self.policy.takes_rows or not fusion.layers:
-            fault: str | None = "that needs a zeroStage below 3, and layers whose sequences can be packed"
-        else:
-            self._begin_update(0.0)
-            fault = fusion_fault(
-                fusion, self.gang.device, max_tokens=learner.micro_batch_tokens, shares_prefixes=self.shares_prefixes
-            )
-        if fault:
-            self.warnings.append(f"the learner is not compiled, which makes it slower, because {fault}")
-        return None if fault else fusion
 
     @property
     def policy(self) -> TokenLogprobs:

@@ -13,12 +13,9 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import InvalidInputError
 from gvm_api.iteration import IterationRecord
-from gvm_api.outages import Outage
-from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_api.status import LearnerCondition
+from gvm_api.spec import JobSpec
 from gvm_api.wire import Snapshot
 from gvm_host.model_fingerprint import weights_fingerprint
-from gvm_runs.continuation import check_continuation
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.checksums import Sums
 from gvm_runs.figures.summary import UNMOVED
@@ -26,7 +23,6 @@ from gvm_runs.figures.variance import RECENT_ITERATIONS
 from gvm_runs.inputs import ModelOrigin, RunInputs
 from gvm_runs.models import RunModels
 from gvm_runs.pins import RunPins
-from gvm_runs.rewind import Rewind, due_rewind
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
 from gvm_tasks.prompts.lazy_prompts import prompts_with_ids
@@ -34,13 +30,9 @@ from gvm_tasks.prompts.mixture import prompt_order
 from gvm_tasks.prompts.prompt_set import PromptSet, other_prompts
 from gvm_tasks.prompts.tokenizer import end_of_turn
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, rewinding, write_final
+from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
-from gvm_trainer.checkpoints.identity import check_identity
 from gvm_trainer.checkpoints.migrations.checksums import damage
-from gvm_trainer.checkpoints.mirror.bucket import connect
-from gvm_trainer.checkpoints.mirror.layout import OWNER
-from gvm_trainer.checkpoints.mirror.restoring import restore
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
 from gvm_trainer.checkpoints.saved_batch import SavedPlan
@@ -52,82 +44,9 @@ from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs, write_rows
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records, job_to_run
-from gvm_trainer.records.startup import Startup
 from gvm_trainer.run_state import RunState
 
 logger = logging.getLogger(__name__)
-
-
-async def prepare(
-    job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, startup: Startup, inputs: RunInputs
-) -> str:
-    """Make `checkpoints.latest` the newest intact checkpoint on the volume or in the mirror. Returns any warning.
-
-    If `gvm resume` has asked for an earlier checkpoint, `latest` is that one, but nothing moves before `go_back`.
-
-    Raises:
-        InvalidInputError: the checkpoint is another job's, all checkpoints are damaged, or the mirror is unusable.
-            Or see `check_continuation` and `rewinding.check`.
-        OutageError: the mirror is needed, and fails.
-    """
-    with as_invalid_input():
-        bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
-    run, all_damaged = RunDirectory(run_dir), None
-    outage, checkpoints.until = _mirror_outage(startup, run_dir), None
-    if interrupted := rewinding.unfinished(run):
-        await rewinding.finish(interrupted, run, bucket, outage)
-    try:
-        notes = [await asyncio.to_thread(checkpoints.set_damaged_aside, partial(startup.stage, "verifying"))]
-    except InvalidInputError as error:
-        all_damaged, notes = error, ["all checkpoints were damaged, so the run continues from the mirror"]
-    if (checkpoint := checkpoints.latest()) is not None:
-        notes.append(check_identity(job, inputs, run_dir, checkpoint))
-    if bucket is not None:
-        notes.append(await restore(bucket, job, inputs, run_dir, checkpoints, outage, startup.stage))
-    if all_damaged is not None and checkpoints.latest() is None:
-        raise all_damaged
-    with as_invalid_input():
-        rewind = due_rewind(job, run)
-        if rewind is None:
-            await asyncio.to_thread(check_continuation, job, run, inputs)
-    if rewind is not None:
-        await rewinding.check(rewind, run, bucket)
-        checkpoints.until = rewind.iteration
-    return "; ".join(dict.fromkeys(filter(None, notes)))
-
-
-async def go_back(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, startup: Startup) -> None:
-    """Do what `gvm resume` has asked for. Call it once nothing else can refuse the job.
-
-    Raises:
-        OutageError: the mirror fails.
-    """
-    if (rewind := Rewind.of(job)) is None:
-        return
-    run = RunDirectory(run_dir)
-    if checkpoints.until is not None:
-        bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
-        rewinding.begin(job, rewind, run)
-        await rewinding.finish(rewind, run, bucket, _mirror_outage(startup, run_dir))
-        checkpoints.until = None
-    if rewind.deletes_checkpoints:
-        await asyncio.to_thread(rewinding.delete_abandoned_checkpoints, run)
-
-
-def _mirror_outage(startup: Startup, run_dir: Path) -> Outage:
-    return startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
-
-
-def uploader_of(
-    spec: JobSpec, run_dir: Path, checkpoints: Checkpoints, troubles: dict[LearnerCondition, str]
-) -> Uploader | None:
-    """The uploader for the job's mirror, or None if it has none. `troubles` gets the result of each upload."""
-    if spec.storage.mirror is None:
-        return None
-    bucket, on_trouble = connect(spec.storage.mirror), partial(troubles.__setitem__, "Mirrored")
-    return Uploader(
-        bucket, run_dir, checkpoints, on_trouble=on_trouble, deadline_seconds=spec.run_policy.outage_seconds
-    )
 
 
 @dataclass(kw_only=True, slots=True)

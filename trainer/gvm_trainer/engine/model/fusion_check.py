@@ -1,14 +1,16 @@
 """Compiles the policy before training, and proves on made-up sequences that its gradient stays the same."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 import numpy as np
 import torch
 from torch import Tensor
 
+from gvm_api.spec import LearnerSpec
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.fusion import Fusion
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import relative_error
 from gvm_trainer.losses.batching import TokenBatch, collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
@@ -18,6 +20,25 @@ _MOST_TOKENS = 4096
 _LENGTH = 128
 _TOLERANCE = 0.5
 """Rounding in bfloat16 changes a deep model's gradient by tenths of its size, and a wrong kernel by all of it."""
+
+
+def checked_fusion(
+    policy: TokenLogprobs,
+    learner: LearnerSpec,
+    device: torch.device,
+    *,
+    shares_prefixes: bool,
+    warn: Callable[[str], None],
+) -> Fusion | None:
+    """None if compiling does not work. Ranks need not agree on that, because compiled code has no collectives."""
+    fusion = Fusion(policy)
+    if learner.zero_stage == 3 or not policy.takes_rows or not fusion.layers:
+        fault: str | None = "that needs a zeroStage below 3, and layers whose sequences can be packed"
+    else:
+        fault = fusion_fault(fusion, device, max_tokens=learner.micro_batch_tokens, shares_prefixes=shares_prefixes)
+    if fault:
+        warn(f"the learner is not compiled, which makes it slower, because {fault}")
+    return None if fault else fusion
 
 
 def fusion_fault(fusion: Fusion, device: torch.device, *, max_tokens: int, shares_prefixes: bool) -> str | None:
