@@ -6,17 +6,15 @@ The target is 75 % of what maxStaleness 1 gains. The samples that a design needs
 `python -m benchmarks.scale fleet` for 64 GPUs. Above 1 is better, and intervals are of 95 % over paired seeds.
 """
 
-import argparse
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 from statistics import fmean
 
 import numpy as np
 from benchmarks.scale.prices import gain
-from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
+from benchmarks.studies.records import MEASURES, Record, curves_of
 from benchmarks.studies.speedup import Speedup, accuracy_reached, intervals, speedups
 from benchmarks.studies.study import Study, Trial
-from benchmarks.studies.tables import lead, learning_rate, markdown
+from benchmarks.studies.tables import lead, learning_rate, print_tables
 from benchmarks.studies.tasks.overlap import STUDIES, TODAY
 
 _SHARE, _NUM_GPUS = 0.75, 64
@@ -63,14 +61,5 @@ def _cell(ratios: Sequence[Speedup], factor: float) -> str:
     return "{} ({} to {})".format(*texts)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--records", type=Path, default=PUBLISHED)
-    folder = parser.parse_args().records
-    for study in STUDIES:
-        if found := list(rows(study, read_records(folder / f"{study.name}.jsonl"))):
-            print(f"{study.name}\n\n{markdown(found)}\n")
-
-
 if __name__ == "__main__":
-    main()
+    print_tables(__doc__, STUDIES, rows)

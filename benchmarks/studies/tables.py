@@ -1,13 +1,16 @@
 """A study's results as Markdown."""
 
+import argparse
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
 from statistics import fmean
 
 import numpy as np
 from benchmarks.studies.progress import Progress
-from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of
+from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
 from benchmarks.studies.speedup import with_interval
+from benchmarks.studies.study import Study, Trial
 
 from gvm_cli.compare.seed_statistics import difference_interval
 
@@ -78,3 +81,17 @@ def _cost_cell(text: str, runs: Sequence[Record]) -> str | None:
     if len({run.accounting for run in runs}) > 1:
         return "not comparable"
     return text if runs[0].accounting else None
+
+
+def print_tables(
+    description: str,
+    studies: Sequence[Study],
+    rows: Callable[[Study, Mapping[Trial, Record]], Iterator[dict[str, str]]],
+) -> None:
+    """The command that prints each study's `rows`, from its records so far."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--records", type=Path, default=PUBLISHED)
+    folder = parser.parse_args().records
+    for study in studies:
+        if found := list(rows(study, read_records(folder / f"{study.name}.jsonl"))):
+            print(f"{study.name}\n\n{markdown(found)}\n")

@@ -6,16 +6,14 @@ The targets are 75 % and 90 % of what the small iterations gain. Below 1 is bett
 paired seeds. A run counts as collapsed if an evaluation is 10 points below an earlier one.
 """
 
-import argparse
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from statistics import fmean
 
 import numpy as np
-from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
+from benchmarks.studies.records import MEASURES, Record, curves_of
 from benchmarks.studies.speedup import Speedup, accuracy_reached, intervals, speedups
 from benchmarks.studies.study import Study, Trial
-from benchmarks.studies.tables import learning_rate, markdown
+from benchmarks.studies.tables import learning_rate, print_tables
 from benchmarks.studies.tasks.updates import SMALL, STUDIES
 
 from gvm_cli.records.curves import FloatArray
@@ -56,14 +54,5 @@ def _inverse(speedup: Speedup) -> str:
     return f"{1 / speedup.ratio:.2f}" if speedup.ratio else "none"
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--records", type=Path, default=PUBLISHED)
-    folder = parser.parse_args().records
-    for study in STUDIES:
-        if found := list(rows(study, read_records(folder / f"{study.name}.jsonl"))):
-            print(f"{study.name}\n\n{markdown(found)}\n")
-
-
 if __name__ == "__main__":
-    main()
+    print_tables(__doc__, STUDIES, rows)
