@@ -69,7 +69,7 @@ def engine_of(model: Path, changes: list[str]) -> Engine:
     set_fields(spec, {name: yaml.safe_load(value) for name, _, value in (change.partition("=") for change in changes)})
     engine = build_engine(JobSpec.model_validate(spec), Gang(collective_timeout_seconds=1800.0))
     if engine.warnings:
-        sys.exit("\n".join(engine.warnings))
+        sys.exit("\n".join(map(str, engine.warnings)))
     return engine
 
 

@@ -140,8 +140,12 @@ def dry_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """Commands try their jobs as they do for users, but without the hub, and with time for a busy machine."""
     from gvm_checks.dry_run import starting as dry_run
 
-    read = dry_run.Finding.from_line
-    monkeypatch.setattr(dry_run.Finding, "from_line", lambda line: read(line)._replace(seconds=600))
+    read = dry_run.from_line
+
+    def with_time(line: bytes) -> object:
+        return said._replace(seconds=600) if isinstance(said := read(line), dry_run.Note) else said
+
+    monkeypatch.setattr(dry_run, "from_line", with_time)
     monkeypatch.setattr(dry_run, "STEP_SECONDS", 600)
     monkeypatch.delenv("GVM_STATIC_CHECKS")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")

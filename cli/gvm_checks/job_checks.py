@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
-from gvm_checks.dry_run.findings import Request, cluster_only_warning, not_installed_warning
+from gvm_checks.dry_run.findings import Note, Request, cluster_only_warning, not_installed_warning
 from gvm_checks.dry_run.starting import dry_run
 from gvm_checks.model_configuration import cache_configuration, configuration_here, without_adapter
 from gvm_checks.model_support import (
@@ -57,7 +58,7 @@ def check_job(
     pins: RunPins = NEW_RUN,
     show: Show = lambda _: None,
     progress: Progress = lambda _: nullcontext(lambda *_: None),
-) -> list[str]:
+) -> list[SpecProblem]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
     Args:
@@ -85,11 +86,11 @@ def check_job(
     if not (runs_here or is_static(static)):
         for model in job.spec.models.values():
             cache_configuration(model)
-    warnings: list[str] = []
+    warnings: list[SpecProblem] = []
     problems: list[SpecProblem] = []
     failed = set()
 
-    def make(*checks: Callable[..., Iterator[str]]) -> None:
+    def make(*checks: Callable[..., Iterator[SpecProblem]]) -> None:
         for check in checks:
             try:
                 warnings.extend(check(job, runs_here=runs_here))
@@ -137,7 +138,7 @@ def _refuse_models_of_jobs(job: GVMTrainingJob) -> None:
     for field, model in model_copy.models_of(job).items():
         reason = f"{model.uri!r} is the model of a job in a cluster"
         fix = f"run this job there with gvm submit, or give a folder that gvm export {model.job} has written"
-        raise InvalidJobError([SpecError(field, reason, fix)])
+        raise InvalidJobError([SpecProblem(field, reason, fix)])
 
 
 def is_static(option: bool) -> bool:
@@ -145,25 +146,25 @@ def is_static(option: bool) -> bool:
     return option or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")
 
 
-def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief: bool, show: Show) -> Iterator[str]:
-    problems, findings = [], list(dry_run(job, request))
-    shows_all = not is_brief or any(finding.kind == "problem" for finding in findings)
-    for finding in findings:
-        if finding.kind == "warning":
-            warning = SpecProblem.of(finding.text)
-            yield SpecProblem(*warning.parts, is_proved=warning.is_proved and request.trains)
-        elif finding.kind == "problem":
-            problems.append(finding.text)
-        elif finding.kind != "step" and not runs_here and (shows_all or finding.kind == "untried"):
-            show(f"not tried: {finding.text}" if finding.kind == "untried" else finding.text)
+def _dry_run(
+    job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief: bool, show: Show
+) -> Iterator[SpecProblem]:
+    outputs = list(dry_run(job, request))
+    problems = [output.problem for output in outputs if isinstance(output, SpecError)]
+    shown_kinds = () if runs_here else ("untried",) if is_brief and not problems else ("untried", "shown")
+    for output in outputs:
+        if isinstance(output, SpecProblem):
+            yield replace(output, is_proved=output.is_proved and request.trains)
+        elif isinstance(output, Note) and output.kind in shown_kinds:
+            show(f"not tried: {output.text}" if output.kind == "untried" else output.text)
     if problems:
         raise InvalidJobError(problems)
 
 
-def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[str]:
+def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[SpecProblem]:
     model = job.spec.model
-    if not runs_here and (problem := ambiguous_model(job.spec)):
-        yield str(problem)
+    if not runs_here and (error := ambiguous_model(job.spec)):
+        yield error.problem
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
         yield cluster_only_warning("spec.model.path", model.path)
         return
@@ -180,7 +181,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[st
     yield from kernel_warnings(job.spec, configuration)
 
 
-def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
+def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[SpecProblem]:
     """Only the learner reads the mirror, so it decides whether a run continues from there."""
     try:
         return check_start(job.spec.model.path, is_teacher=False)
@@ -190,7 +191,7 @@ def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
         return [SpecProblem(error.field, f"{error.reason} (only a run in the mirror can continue)", error.fix)]
 
 
-def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
     if (model := job.spec.teacher_model) is None:
         return
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
@@ -198,7 +199,7 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
         return
     with blaming_the_teacher():
         check_folder(model.path)
-        for warning in map(SpecProblem.of, check_start(model.path, is_teacher=True)):
+        for warning in check_start(model.path, is_teacher=True):
             yield warning.at(f"{TEACHER}.path")
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)
@@ -210,7 +211,7 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
             check_model_files(model.path)
 
 
-def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:  # noqa: ARG001 (like the other checks)
     if (template := job.spec.model.chat_template) is None:
         return
     if "messages" not in template:
@@ -230,7 +231,7 @@ def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  #
         raise SpecError("spec.model.chatTemplate", f"line {error.lineno}: {error.message}", "correct it") from error
 
 
-def _data(job: GVMTrainingJob, *, runs_here: bool, progress: Progress) -> Iterator[str]:
+def _data(job: GVMTrainingJob, *, runs_here: bool, progress: Progress) -> Iterator[SpecProblem]:
     try:  # imported here, so that the help of commands does not have to wait for pyarrow
         from gvm_tasks.prompts.rows import by_field, check_path, is_missing
 
@@ -244,7 +245,7 @@ def _data(job: GVMTrainingJob, *, runs_here: bool, progress: Progress) -> Iterat
         yield not_installed_warning("the data sets were", error.name)
 
 
-def _known_rates(spec: JobSpec, *, runs_here: bool, progress: Progress) -> Iterator[str]:
+def _known_rates(spec: JobSpec, *, runs_here: bool, progress: Progress) -> Iterator[SpecProblem]:
     if (source := spec.allocation.known_rates) is None:
         return
     from gvm_trainer.allocation.known_rates import FIELD, check_known_rates
@@ -258,7 +259,7 @@ def _known_rates(spec: JobSpec, *, runs_here: bool, progress: Progress) -> Itera
         yield from warnings
 
 
-def _rows(job: GVMTrainingJob, *, runs_here: bool, pins: RunPins) -> Iterator[str]:
+def _rows(job: GVMTrainingJob, *, runs_here: bool, pins: RunPins) -> Iterator[SpecProblem]:
     """What a dry run would find in the data sets."""
     try:
         from gvm_tasks.prompts.file_checks import check_files
@@ -268,7 +269,7 @@ def _rows(job: GVMTrainingJob, *, runs_here: bool, pins: RunPins) -> Iterator[st
         yield not_installed_warning("the data sets were", error.name)
 
 
-def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
     if not runs_here and job.spec.code is not None and _lacks_code(job):
         yield cluster_only_warning("spec.code.path", job.spec.code.path)
     elif (folder := code_folder(job)) and job.spec.code and job.spec.code.volume and not runs_here:
@@ -280,7 +281,7 @@ def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 yield SpecProblem(field, reason, f"write {job.spec.code.path.rstrip('/')}/{inside}")
 
 
-def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:  # noqa: ARG001 (like the other checks)
     if job.spec.environment is None and any(part.type == "environment" for part in job.spec.reward.resolved_parts):
         raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
     return iter(())
@@ -290,6 +291,6 @@ def _lacks_code(job: GVMTrainingJob) -> bool:
     return job.spec.code is not None and not Path(job.spec.code.path).expanduser().is_dir()
 
 
-def _one_node_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _one_node_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
     if not runs_here:
         yield from one_node_warnings(job)

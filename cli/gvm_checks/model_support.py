@@ -25,7 +25,7 @@ _WITHOUT_ATTENTION = {"linear_attention", "mamba", "conv", "recurrent", "mlp", "
 """Entries of a configuration's `layer_types`."""
 
 
-def check_job_model(spec: JobSpec, config: Mapping[str, Any], *, runs_here: bool) -> Iterator[str]:
+def check_job_model(spec: JobSpec, config: Mapping[str, Any], *, runs_here: bool) -> Iterator[SpecProblem]:
     """What `gvm validate` checks with a model's config.json.
 
     Raises:
@@ -52,7 +52,7 @@ def check_job_model(spec: JobSpec, config: Mapping[str, Any], *, runs_here: bool
     yield from doubts or verdict.remarks
 
 
-def _check_with_transformers(spec: JobSpec) -> Iterator[str]:
+def _check_with_transformers(spec: JobSpec) -> Iterator[SpecProblem]:
     try:
         from gvm_trainer.engine.model.model_check import check_model  # importing torch takes seconds
     except ModuleNotFoundError as error:
@@ -61,7 +61,7 @@ def _check_with_transformers(spec: JobSpec) -> Iterator[str]:
         check_model(spec)
 
 
-def _check_adapter_targets(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
+def _check_adapter_targets(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[SpecProblem]:
     """Ask the learner's own code, on a model without weights. A starting adapter has its own check."""
     if model.lora is None or not model.lora.target_modules or base_of(model.path):
         return
@@ -83,7 +83,7 @@ def _is_as_tried(config: Mapping[str, Any]) -> bool:
     return verdict is not None and not verdict.untried and verdict.architecture == architecture_of(config)
 
 
-def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
+def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[SpecProblem]:
     """Warn if the model's type cannot be checked.
 
     Raises:
@@ -100,7 +100,7 @@ def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator
         check_model_type(model, config)
 
 
-def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
+def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[SpecProblem]:
     """Warn if vLLM has no code of its own for the model, or cannot be asked. Call `check_learner_knows` first.
 
     Raises:
@@ -142,7 +142,7 @@ def unless_other_image(
     return SpecProblem(error.field, f"{error.reason} here", "try the job's container images with gvm doctor --cluster")
 
 
-def kernel_warnings(spec: JobSpec, config: Mapping[str, Any]) -> Iterator[str]:
+def kernel_warnings(spec: JobSpec, config: Mapping[str, Any]) -> Iterator[SpecProblem]:
     """The warning if the learner would train linear attention on this machine's GPUs without its kernels."""
     needs_kernels = spec.learner.resources.num_gpus > 0 and has_linear_attention(config)
     if needs_kernels and find_spec(KERNELS) is None and detect_gpus().devices:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from gvm_api.base import Manifest
-from gvm_api.errors import InvalidJobError, SpecError
+from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import manifests, queue_labels, topology
 from gvm_operator.children.site import Images, cluster_site
@@ -23,17 +23,17 @@ def workload_of(job: GVMTrainingJob, children: list[Manifest]) -> Manifest | Non
     try:
         requested = topology.with_requests(pod_sets(children))
     except SpecError as error:
-        raise InvalidJobError([error]) from error
+        raise InvalidJobError([error.problem]) from error
     return workload(job, requested, queue=queue, time_limit=queue_labels.time_limit(stored))
 
 
-def workload_warnings(job: GVMTrainingJob, queued: Manifest) -> Iterator[str]:
+def workload_warnings(job: GVMTrainingJob, queued: Manifest) -> Iterator[SpecProblem]:
     """The job's settings for Kueue that its Workload does not honour."""
     yield from topology.warnings(queued["spec"]["podSets"])
     yield from queue_labels.warnings(_stored(job))
 
 
-def queue_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def queue_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
     """The `workload_warnings` of a job for a cluster. Raises like `workload_of`."""
     if runs_here or not queue_labels.queue_of(_stored(job)):
         return

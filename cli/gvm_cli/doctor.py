@@ -8,7 +8,7 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
+from gvm_api.errors import InvalidJobError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import Check, read_findings, read_refusal
 from gvm_api.wording import counted
@@ -83,15 +83,15 @@ def doctor(
     raise typer.Exit(1 if _failed_check_names(checks) else 0)
 
 
-def _before_starting(job: GVMTrainingJob, warnings: Sequence[str], *, is_here: bool) -> Iterator[Check]:
+def _before_starting(job: GVMTrainingJob, warnings: Sequence[SpecProblem], *, is_here: bool) -> Iterator[Check]:
     """What can be found without starting anything. For a cluster, files on this machine say nothing."""
     yield Check(name="job file", found=job.metadata.name)
     yield from (_check(warning, "warning", subject="job file") for warning in warnings)
     if not is_here:
         return
     spec, gpus = job.spec, visible_gpus()
-    if problem := installation_problem(spec, has_gpus=bool(gpus)):
-        yield _check(problem, "failed", subject="packages", otherwise="packages")
+    if missing := installation_problem(spec, has_gpus=bool(gpus)):
+        yield _check(missing.problem, "failed", subject="packages", otherwise="packages")
         return
     if warning := driver_warning(spec):
         yield _check(warning, "warning", subject="driver", otherwise="driver")
@@ -117,8 +117,8 @@ def checks_of(outcome: Outcome) -> list[Check]:
     checks = [by_name.pop(name) for name in STEPS if name in by_name] + list(by_name.values())
     is_complete = {check.name for check in checks} >= set(STEPS)
     if outcome.failure and (is_complete or not _ends_in_failure(outcome.log)):
-        error = read_refusal(outcome.log) or outcome.failure
-        failure = _check(error, "failed", subject=outcome.subject, otherwise="processes")
+        problem = read_refusal(outcome.log) or outcome.failure
+        failure = _check(problem, "failed", subject=outcome.subject, otherwise="processes")
         return [*checks, failure.failed("\n".join(filter(None, [failure.remedy, *outcome.hints])) or _READ_THE_LOGS)]
     if not outcome.failure and not is_complete:
         missing = Check(name="versions", found="the learner has not reported all checks")
@@ -132,13 +132,12 @@ def _ends_in_failure(log: str) -> bool:
     return any(check.result == "failed" for check in read_findings(log, Check)[-1:])
 
 
-def _check(problem: SpecError | str, result: str, *, otherwise: str = "job file", subject: str = "") -> Check:
-    error = SpecProblem.of(problem)
+def _check(problem: SpecProblem, result: str, *, otherwise: str = "job file", subject: str = "") -> Check:
     name = next(
-        (name for name, prefixes in _SUBJECTS.items() if (subject or error.field).startswith(prefixes)), otherwise
+        (name for name, prefixes in _SUBJECTS.items() if (subject or problem.field).startswith(prefixes)), otherwise
     )
-    finding = error.reason if error.field == name else error.finding
-    return Check.model_validate({"name": name, "result": result, "found": finding, "remedy": error.fix})
+    finding = problem.reason if problem.field == name else problem.finding
+    return Check.model_validate({"name": name, "result": result, "found": finding, "remedy": problem.fix})
 
 
 def _failed_check_names(checks: Sequence[Check]) -> list[str]:

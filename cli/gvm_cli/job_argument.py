@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from gvm_allocator.allocation.policies import check_policy
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, load_with_warnings
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.user_code import declare_code
@@ -30,7 +30,7 @@ def read_here(
     *,
     may_have_run: bool = False,
     started: GVMTrainingJob | None = None,
-) -> tuple[GVMTrainingJob, list[str]]:
+) -> tuple[GVMTrainingJob, list[SpecProblem]]:
     """Read a job and the warnings about its file, and check that its policy is installed on this machine.
 
     With `may_have_run`, unknown keys in its Kubernetes objects are left to the caller. `started` is as for
@@ -46,5 +46,5 @@ def read_here(
     try:
         check_policy(job.spec.allocation, job.spec.algorithm.family)
     except ValueError as error:
-        raise InvalidJobError([SpecError("spec.allocation.policy", str(error))]) from error
+        raise InvalidJobError([SpecProblem("spec.allocation.policy", str(error))]) from error
     return job, warnings

@@ -8,6 +8,7 @@ import typer
 import yaml
 
 from gvm_api import yaml_format
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, load_with_warnings, one_line
 from gvm_api.text import decode
 from gvm_checks.queue_checks import workload_of, workload_warnings
@@ -47,7 +48,7 @@ def render(
         settings = read_settings()
         defaults = _defaults_in(values) if values else settings.job_defaults
     except ValueError as error:
-        raise InvalidJobError([str(error)]) from error
+        raise InvalidJobError([SpecProblem.of(error)]) from error
     images = replace(
         settings.images,
         rollout=rollout_image or settings.rollout_image,

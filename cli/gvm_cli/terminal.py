@@ -17,6 +17,8 @@ from rich.markup import escape
 from rich.progress import Progress
 from rich.table import Table
 
+from gvm_api.errors import SpecProblem
+
 _WIDE = 10_000  # columns: readers of a file want complete lines
 _PROGRESS_SECONDS = 3.0
 _UNSAFE = re.compile(r"[^\x20-\x7e\n\t]")
@@ -36,9 +38,9 @@ def exit_on_problems() -> Iterator[None]:
         raise typer.Exit(2) from error
 
 
-def warn(warnings: Iterable[str]) -> None:
+def warn(warnings: Iterable[SpecProblem | str]) -> None:
     """Print each warning once, to standard error."""
-    for warning in dict.fromkeys(warnings):
+    for warning in dict.fromkeys(map(str, warnings)):
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 

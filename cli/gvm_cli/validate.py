@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.changes import as_in_job
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
@@ -42,7 +43,7 @@ def validate(
     report_valid(file, job, warnings, static=static)
 
 
-def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[str], *, static: bool = False) -> None:
+def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[SpecProblem], *, static: bool = False) -> None:
     """Print the warnings, defaults and advice for a job that has passed its checks."""
     warn([*warnings, *volume_warnings(job.spec)])
     if static or (is_static(static) and sys.stderr.isatty()):  # a script that sets the variable needs no reminder

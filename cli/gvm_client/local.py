@@ -13,7 +13,7 @@ from typing import Self
 
 import psutil
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
@@ -60,9 +60,9 @@ class LocalJob(Job):
             code = _await_start(runner, RunDirectory(chosen).processes)
             output.seek(0)
             lines = [line.removeprefix("gvm: ") for line in output.read().decode(errors="replace").splitlines()]
-            errors = [SpecError(*parts) for parts in json.loads(errors_file.read() or "[]")]
+            errors = [SpecProblem(*parts) for parts in json.loads(errors_file.read() or "[]")]
         if code == 2:
-            raise InvalidJobError(errors or lines)
+            raise InvalidJobError(errors or [SpecProblem("", line) for line in lines])
         if code:
             raise JobError("\n".join([f"job {job.metadata.name} did not start:", *lines]))
         print(*lines, sep="\n", end="\n" if lines else "", file=sys.stderr)  # warnings about the job

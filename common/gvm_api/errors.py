@@ -1,38 +1,34 @@
 """A problem with a job, and the errors that raise it. Programs read its attributes; the text is only for people."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import KW_ONLY, dataclass, replace
 from typing import Self
 
 NO_OPERATOR = "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
 
 
-class SpecProblem(str):
+@dataclass(frozen=True, slots=True)
+class SpecProblem:
     """What is wrong with a setting. As a text it reads "field: reason; fix", without the parts that are empty.
 
     A check that returns or yields it gives a warning. One that cannot go on raises it as a `SpecError`.
     """
 
-    __slots__ = ("field", "fix", "is_proved", "reason")
     field: str
     """A path such as spec.model.path, or an option such as --model. A validator gives it relative to its model."""
     reason: str
-    fix: str
-    is_proved: bool
+    fix: str = ""
+    _: KW_ONLY
+    is_proved: bool = False
     """Proof of a wrong result or a wasted run. A new run is refused, and one that has started only gets the warning."""
 
-    def __new__(cls, field: str, reason: str = "", fix: str = "", *, is_proved: bool = False) -> Self:
-        """Compose the text from the parts."""
-        finding = ": ".join(filter(None, [field, reason]))
-        problem = super().__new__(cls, "; ".join(filter(None, [finding, fix])))
-        problem.field, problem.reason, problem.fix, problem.is_proved = field, reason, fix, is_proved
-        return problem
+    def __str__(self) -> str:
+        return "; ".join(filter(None, [self.finding, self.fix]))
 
     @staticmethod
-    def of(source: Exception | str) -> SpecProblem:
-        """The problem in an error or a warning. One that has only a text gets that as its reason."""
-        if isinstance(source, SpecError):
-            return source.problem
-        return source if isinstance(source, SpecProblem) else SpecProblem("", str(source))
+    def of(error: Exception) -> SpecProblem:
+        """The problem that an error raises. Unless it is a `SpecError`, its message is the reason."""
+        return error.problem if isinstance(error, SpecError) else SpecProblem("", str(error))
 
     @property
     def parts(self) -> tuple[str, str, str]:
@@ -42,16 +38,21 @@ class SpecProblem(str):
     @property
     def finding(self) -> str:
         """The text without the fix."""
-        return str(SpecProblem(self.field, self.reason))
+        return ": ".join(filter(None, [self.field, self.reason]))
 
     def at(self, field: str) -> SpecProblem:
         """The same problem about another field, such as the option that supplied the value."""
-        return SpecProblem(field, self.reason, self.fix, is_proved=self.is_proved)
+        return replace(self, field=field)
 
 
-def refusals(warnings: Iterable[str]) -> list[SpecProblem]:
+def refusals(warnings: Iterable[SpecProblem]) -> list[SpecProblem]:
     """The warnings that are proved, for which a new run is refused."""
-    return [problem for problem in map(SpecProblem.of, warnings) if problem.is_proved]
+    return [warning for warning in warnings if warning.is_proved]
+
+
+def joined(problems: Iterable[SpecProblem]) -> str:
+    """Several problems as one message."""
+    return "; ".join(map(str, problems))
 
 
 class SpecError(ValueError):
@@ -70,9 +71,9 @@ class SpecError(ValueError):
         return SpecProblem(self.field, self.reason, self.fix)
 
     @classmethod
-    def wrapping(cls, source: Exception | str, *, field: str = "", context: str = "") -> Self:
+    def wrapping(cls, source: Exception | SpecProblem, *, field: str = "", context: str = "") -> Self:
         """Convert a problem or any error to this class, keeping its fix. `context` is put before its text."""
-        inner = SpecProblem.of(source)
+        inner = source if isinstance(source, SpecProblem) else SpecProblem.of(source)
         return cls(field, context + inner.finding, inner.fix) if field or context else cls(*inner.parts)
 
     def at(self, field: str) -> SpecError:
@@ -87,8 +88,8 @@ class InvalidInputError(SpecError):
 class InvalidJobError(ValueError):
     """The job is invalid. `errors` has one entry for each problem, and `problems` has their texts."""
 
-    def __init__(self, problems: Sequence[SpecError | str]) -> None:
-        self.errors = [SpecProblem.of(problem) for problem in problems]
+    def __init__(self, problems: Sequence[SpecProblem]) -> None:
+        self.errors = list(problems)
         self.problems = [str(problem) for problem in problems]
         super().__init__("\n".join(self.problems))
 

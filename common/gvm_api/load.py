@@ -14,7 +14,7 @@ from pydantic.alias_generators import to_camel
 from gvm_api import limits, yaml_format
 from gvm_api.base import IS_RECORDED, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
-from gvm_api.errors import RetiredError, SpecError
+from gvm_api.errors import RetiredError, SpecError, SpecProblem
 from gvm_api.job_file.missing_features import answer_to
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
@@ -59,13 +59,13 @@ def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknow
     try:
         job = validate_job(recorded.upgraded_job(manifest), is_recorded=True, skips_unknown=skips_unknown)
     except InvalidJobError as error:  # whoever reads a run did not name its job file
-        raise InvalidJobError([f"{source}: {problem}" for problem in error.problems]) from error
+        raise InvalidJobError([SpecProblem(source, each.finding, each.fix) for each in error.errors]) from error
     return as_it_was_written(job)
 
 
 def load_with_warnings(
     path: Path, overrides: Sequence[str] = (), *, started: GVMTrainingJob | None = None
-) -> tuple[GVMTrainingJob, list[str]]:
+) -> tuple[GVMTrainingJob, list[SpecProblem]]:
     """The job in a file that a user wrote, with the changes of `--set`, and its `job_warnings`.
 
     With `started`, the file continues the run which has recorded that job, so it may have retired fields and values.
@@ -98,7 +98,7 @@ def with_overrides(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[s
     try:
         return apply_overrides(manifest, overrides)
     except ValueError as error:
-        raise InvalidJobError([one_line(str(error))]) from error
+        raise InvalidJobError([SpecProblem("", one_line(str(error)))]) from error
 
 
 def _text(path: Path) -> str:
@@ -107,26 +107,28 @@ def _text(path: Path) -> str:
         with path.open("rb") as file:
             content = file.read(limits.MAX_JOB_BYTES + 1)
     except OSError as error:
-        raise InvalidJobError([f"{path}: cannot be read ({error}); {fix}"]) from error
+        raise InvalidJobError([SpecProblem(str(path), f"cannot be read ({error})", fix)]) from error
     if len(content) > limits.MAX_JOB_BYTES:
         line = 1 + content.count(b"\n", 0, limits.MAX_JOB_BYTES)
-        raise InvalidJobError([f"{path}: is larger than {limits.MAX_JOB_BYTES} bytes at line {line}; {fix}"])
+        raise InvalidJobError(
+            [SpecProblem(str(path), f"is larger than {limits.MAX_JOB_BYTES} bytes at line {line}", fix)]
+        )
     try:
         return decode(content)
     except SpecError as error:
-        raise InvalidJobError([f"{path}: {error}"]) from error
+        raise InvalidJobError([SpecError.wrapping(error, field=str(path)).problem]) from error
 
 
 def _manifest(text: str, *, source: str, is_recorded: bool) -> dict[str, Any]:
     try:  # a run records the defaults too
         documents = yaml_format.load_all(text, max_values=limits.MAX_JOB_VALUES * (2 if is_recorded else 1))
     except ValueError as error:
-        raise InvalidJobError([one_line(f"{source}: {error}")]) from error
+        raise InvalidJobError([SpecProblem("", one_line(f"{source}: {error}"))]) from error
     if len(documents) == 1 and isinstance(documents[0], dict):
         return documents[0]
     fault = f"a {type(documents[0]).__name__}" if len(documents) == 1 else f"{len(documents)} documents"
     raise InvalidJobError(
-        [f"{source}: contains {fault}; write exactly one object of kind {KIND}, apiVersion {API_VERSION}"]
+        [SpecProblem(source, f"contains {fault}", f"write exactly one object of kind {KIND}, apiVersion {API_VERSION}")]
     )
 
 
@@ -143,11 +145,11 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
         InvalidJobError: it is not a valid GVMTrainingJob.
     """
     if not is_recorded and (excess := limits.excess(manifest)):
-        raise InvalidJobError([one_line(excess)])
+        raise InvalidJobError([SpecProblem("", one_line(excess))])
     if is_recorded:
         manifest = recorded.upgraded_manifest(manifest)
     elif retired := new_jobs.refusals(manifest.get("spec")):
-        raise RetiredError(retired)
+        raise RetiredError([error.problem for error in retired])
     elif "spec" in manifest:
         manifest = manifest | {"spec": _without_derived_nulls(new_jobs.without_retired(manifest["spec"]))}
     manifest = _with_suspend_alias(filled_in.without_dual_clip(manifest))
@@ -211,7 +213,9 @@ def _is_optional(location: Sequence[str | int]) -> bool:
     return any(field.alias == location[-1] and not field.is_required() for field in fields)
 
 
-def job_warnings(job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict[str, Any] | None = None) -> list[str]:
+def job_warnings(
+    job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict[str, Any] | None = None
+) -> list[SpecProblem]:
     """One line for each field in the manifest of a valid job that has no effect.
 
     `written` is the spec that its author wrote, if the manifest is a stored one with all defaults.
@@ -244,7 +248,7 @@ def _holders(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) ->
         yield part, name
 
 
-def _describe(manifest: Any, faults: Sequence[dict[str, Any]]) -> Iterator[SpecError]:
+def _describe(manifest: Any, faults: Sequence[dict[str, Any]]) -> Iterator[SpecProblem]:
     """One line for each problem.
 
     For a union, pydantic reports each member that did not fit; these become one line. A problem inside a list or an
@@ -258,7 +262,7 @@ def _describe(manifest: Any, faults: Sequence[dict[str, Any]]) -> Iterator[SpecE
     for same_place in (faults for place, faults in by_place.items() if place not in explained):
         messages = dict.fromkeys(fault["msg"] for fault in same_place)
         first = same_place[0]
-        yield spec_error(GVMTrainingJob, {**first, "msg": " or ".join(messages)})
+        yield spec_error(GVMTrainingJob, {**first, "msg": " or ".join(messages)}).problem
 
 
 def _existing_prefix(value: Any, location: Sequence[str | int]) -> tuple[str | int, ...]:

@@ -61,7 +61,7 @@ def plain_name(tensor: str) -> str:
     return _WRAPPERS.sub("", tensor)
 
 
-def check_fields(folder: str, config: Mapping[str, Any], tensors: Iterable[str]) -> list[str]:
+def check_fields(folder: str, config: Mapping[str, Any], tensors: Iterable[str]) -> list[SpecProblem]:
     """Check an adapter by its configuration and the names of its tensors, and return the warnings.
 
     Raises:

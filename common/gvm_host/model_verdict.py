@@ -54,7 +54,7 @@ class ModelSupport:
         return bool(self.all_weights) and not self.adapter
 
     @property
-    def remarks(self) -> list[str]:
+    def remarks(self) -> list[SpecProblem]:
         """The warning about a type that was not tried."""
         reason = f"training {self.model_type} models like this has not been tried, because {self.untried}"
         return [SpecProblem(_FIELD, reason, "run gvm doctor before a long job")] if self.untried else []

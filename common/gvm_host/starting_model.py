@@ -13,7 +13,7 @@ from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, is_adapter, read
 _FIELD = "spec.model.path"
 
 
-def check_start(folder: str, *, is_teacher: bool = False) -> list[str]:
+def check_start(folder: str, *, is_teacher: bool = False) -> list[SpecProblem]:
     """Check that no adapter in a folder is misread or overlooked, and return the warnings.
 
     Raises:
@@ -54,7 +54,7 @@ def _belongs_to(adapter: Path, model: Path) -> bool:
     return base.is_dir() and (base.samefile(model) or weights_fingerprint(base) == weights_fingerprint(model))
 
 
-def server_differences(spec: JobSpec, configuration: Mapping[str, Any], folder: str) -> Iterator[str]:
+def server_differences(spec: JobSpec, configuration: Mapping[str, Any], folder: str) -> Iterator[SpecProblem]:
     """Warnings about what vLLM computes differently from the learner, for the model with this config.json."""
     text = configuration.get("text_config")
     text = text if isinstance(text, dict) else configuration

@@ -66,7 +66,7 @@ def changes_scores(spec: JobSpec, before: JobSpec) -> bool:
     return follows and spec.rollout.max_response_tokens != before.rollout.max_response_tokens
 
 
-def limit_warnings(spec: JobSpec, before: JobSpec) -> Iterator[str]:
+def limit_warnings(spec: JobSpec, before: JobSpec) -> Iterator[SpecProblem]:
     """Name what a new limit of tokens has left behind."""
     if (limit := spec.rollout.max_response_tokens) == before.rollout.max_response_tokens:
         return

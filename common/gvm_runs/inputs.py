@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
+from gvm_api.errors import SpecProblem
 from gvm_api.keys import slow_digest
 from gvm_api.migrations.pins import current_pins
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
@@ -223,10 +224,9 @@ class RunInputs(_File):
         """The model that the run started from."""
         return self.replaced_model or self.model
 
-    def code_warnings(self, before: RunInputs) -> list[str]:
+    def code_warnings(self, before: RunInputs) -> list[SpecProblem]:
         """A warning if the user's code is not the one that judged the earlier scores."""
         if not before.code or before.code == self.code:
             return []
-        return [
-            "the code of the reward or the environment has changed, so new scores are not comparable with earlier ones"
-        ]
+        change = "the code of the reward or the environment has changed"
+        return [SpecProblem("", f"{change}, so new scores are not comparable with earlier ones")]

@@ -209,7 +209,11 @@ def shared_case(job: JobSpec, gang: Gang) -> dict[str, Any]:
     result["updates"] = [asdict(engine.update(grouped[MINI_BATCHES[0]]))]
     hook.remove()
     result["updates"] += [asdict(engine.update(grouped[part])) for part in MINI_BATCHES[1:]]
-    return result | {"weights": weights_of(engine), "num_read": sum(num_read), "warnings": engine.warnings}
+    return result | {
+        "weights": weights_of(engine),
+        "num_read": sum(num_read),
+        "warnings": list(map(str, engine.warnings)),
+    }
 
 
 def baseline_case(policy: Path, stage: int, gang: Gang) -> dict[str, Any]:

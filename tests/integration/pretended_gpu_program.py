@@ -150,7 +150,7 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
     updates.append(engine.update(batch))
     report["grad_norms"] = [update.grad_norm for update in updates]
     group = [replace(sample, prompt_token_ids=prompt(job, 0, list(range(3, 23)))) for sample in batch]
-    report["warnings"], report["group_grad_norms"] = engine.warnings, []
+    report["warnings"], report["group_grad_norms"] = list(map(str, engine.warnings)), []
     for shares in (engine.shares_prefixes, False):
         engine.load_state(str(out))
         engine.shares_prefixes = shares

@@ -25,6 +25,6 @@ def write_qwen(folder, kind):
 
 def verdict(check):
     try:
-        return f"accepted: {' '.join(check())}"
+        return f"accepted: {' '.join(map(str, check()))}"
     except ValueError as error:
         return f"refused: {error}"

@@ -13,7 +13,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.cost import Prices
-from gvm_api.errors import InvalidInputError, SpecProblem
+from gvm_api.errors import InvalidInputError, SpecProblem, joined
 from gvm_api.finding import Finding
 from gvm_api.iteration import IterationRecord
 from gvm_api.load import recorded_manifest
@@ -219,7 +219,7 @@ class LeaderSetup:
 
     async def complete_inputs(
         self, data: RunData, reward: Verifier, environment_checksum: str
-    ) -> tuple[RunInputs, list[str]]:
+    ) -> tuple[RunInputs, list[SpecProblem]]:
         """The inputs with the user's code, which is only known once it has been loaded, and warnings about them."""
         with as_invalid_input():
             inputs, warnings = await asyncio.to_thread(
@@ -248,7 +248,7 @@ class LeaderSetup:
         if stored is not None:
             logger.info("%s", stored.rates.summary)
             if stored.rates.warnings:
-                reporter.warn("; ".join(stored.rates.warnings))
+                reporter.warn(joined(stored.rates.warnings))
         return stored
 
     async def go_back(self) -> None:

@@ -24,7 +24,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, aclosing, closing, suppress
 from dataclasses import dataclass
 
-from gvm_api.errors import InvalidInputError, refusals
+from gvm_api.errors import InvalidInputError, SpecProblem, refusals
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_api.wire import MOST_OPEN_ITERATIONS
@@ -64,7 +64,7 @@ class TrainingLoop:
     guard: CollapseGuard
     reporter: Reporter
     sft: SftPhase | None = None
-    warnings: Sequence[str] = ()
+    warnings: Sequence[SpecProblem | str] = ()
     """Warnings about the inputs. They are issued when training starts, as the status shows only the latest message."""
 
     async def run(self) -> None:

@@ -1,12 +1,11 @@
-"""Reads a `Request` from standard input, and writes one `Finding` per line."""
+"""Reads a `Request` from standard input, and writes one `Output` per line."""
 
 import asyncio
 import os
 import sys
-from collections.abc import Callable
 
 from gvm_checks.dry_run.episodes import try_episodes
-from gvm_checks.dry_run.findings import Finding, Request
+from gvm_checks.dry_run.findings import Note, Output, Request, Say, as_line
 from gvm_checks.dry_run.objective import try_objective
 from gvm_checks.dry_run.prompts import try_prompts
 from gvm_checks.dry_run.rewards import try_rewards
@@ -16,7 +15,7 @@ from gvm_checks.dry_run.weights import try_weights
 from gvm_checks.dry_run.writer import Writer
 
 
-async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
+async def dry_run(request: Request, say: Say) -> None:
     """Run each check whose prerequisites the earlier checks provide."""
     tokenizer = find_tokenizer(request, say)
     examples = try_prompts(request, tokenizer, say)
@@ -31,15 +30,15 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
 
 
 def main() -> None:
-    """Run the request. Standard output carries only findings, so what libraries and user code print goes to stderr."""
-    with os.fdopen(os.dup(1), "w") as output:
+    """Run the request. Only its output goes to stdout, so what libraries and user code print goes to stderr."""
+    with os.fdopen(os.dup(1), "w") as lines:
         os.dup2(2, 1)
 
-        def say(finding: Finding) -> None:
-            print(finding.as_line(), file=output, flush=True)
+        def say(output: Output) -> None:
+            print(as_line(output), file=lines, flush=True)
 
         asyncio.run(dry_run(Request.model_validate_json(sys.stdin.buffer.read()), say))
-        say(Finding("done"))
+        say(Note("done"))
 
 
 if __name__ == "__main__":

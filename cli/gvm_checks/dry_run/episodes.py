@@ -1,7 +1,7 @@
 """Makes up responses to the examples. With tools or a class, each is an episode in the job's own environment."""
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from importlib.util import find_spec
@@ -9,7 +9,15 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import numpy as np
 
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_api.errors import SpecProblem
+from gvm_checks.dry_run.findings import (
+    STEP_SECONDS,
+    Note,
+    Request,
+    Say,
+    load_failure,
+    not_installed_warning,
+)
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.rendered import shown_prompt
 from gvm_checks.dry_run.writer import Writer
@@ -47,7 +55,7 @@ async def try_episodes(
     tokenizer: PreTrainedTokenizerBase | None,
     writer: Writer,
     examples: Sequence[Example],
-    say: Callable[[Finding], None],
+    say: Say,
 ) -> list[Attempt]:
     """The attempts for the rewards. Tools are loaded but not called. An agent may call anything, so it is not run."""
     environment_spec = request.spec.environment
@@ -57,10 +65,10 @@ async def try_episodes(
     if played is not None:
         return played
     if environment_spec.class_ is not None:
-        say(Finding("untried", f"episodes of {environment_spec.class_}, and the rewards that depend on their state"))
+        say(Note("untried", f"episodes of {environment_spec.class_}, and the rewards that depend on their state"))
         return []
     if environment_spec.agent is not None:
-        say(Finding("untried", f"episodes of the agent {environment_spec.agent}, which gvm doctor runs"))
+        say(Note("untried", f"episodes of the agent {environment_spec.agent}, which gvm doctor runs"))
     return made_up_attempts(examples, writer, is_episode=True)
 
 
@@ -110,16 +118,16 @@ async def _play_episodes(
     tokenizer: PreTrainedTokenizerBase | None,
     writer: Writer,
     examples: Sequence[Example],
-    say: Callable[[Finding], None],
+    say: Say,
 ) -> list[Attempt] | None:
     """Load the environment, and play its episodes. None if that is not possible."""
     spec, environment_spec = request.spec, request.spec.environment
     assert environment_spec is not None
     name = environment_spec.agent or environment_spec.class_ or ", ".join(environment_spec.tools)
     if environment_spec.agent is None and find_spec("transformers") is None:
-        say(Finding("warning", not_installed_warning("spec.environment was", "transformers")))
+        say(not_installed_warning("spec.environment was", "transformers"))
         return None
-    say(Finding("step", f"loading {name}", STEP_SECONDS))
+    say(Note("step", f"loading {name}", STEP_SECONDS))
     async with AsyncExitStack() as stack:
         try:
             if tokenizer is None or find_spec("trl") is None:
@@ -131,11 +139,11 @@ async def _play_episodes(
             endings, text = _Endings(), ResponseText(tokenizer, spec.reward, spec.rollout.stop)
             environment = (await open_environment(stack, spec, tokenizer, text, endings)).environment
         except ValueError as error:
-            say(_failure_finding(error, request, name))
+            say(_failure(error, request, name))
             return None
         if environment_spec.agent is not None or not examples:
             return None
-        say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
+        say(Note("step", f"playing episodes of {name}", STEP_SECONDS))
         attempts: list[Attempt] = []
         for example, response, kind in ((row, *pair) for row in examples for pair in replies(row).items()):
             policy = _Script(tokenizer, writer.continuation(example.prompt, response), spec.rollout.max_response_tokens)
@@ -143,20 +151,20 @@ async def _play_episodes(
             if policy.read and not attempts:
                 say(shown_prompt(example.where, policy.read, tokenizer))
             if not rollout.is_judged:
-                say(Finding("warning", f"spec.{rollout.message}, in an episode for {example.where}"))
+                say(SpecProblem("", f"spec.{rollout.message}, in an episode for {example.where}"))
                 break
             attempts.append(Attempt(example, kind, rollout, endings.last))
         return attempts or None
 
 
-def _failure_finding(error: ValueError, request: Request, name: str) -> Finding:
-    """The finding for a failed load. A constructor may need the cluster, so its failure here is only a warning."""
+def _failure(error: ValueError, request: Request, name: str) -> SpecProblem | ValueError:
+    """What a failed load means. A constructor may need the cluster, so its failure here is only a warning."""
     cause = error.__cause__
     if isinstance(cause, CallError):
         if cause.is_timeout or isinstance(cause, LostError) or (cause.cause and cause.cause.kind == "exception"):
-            return Finding("warning", f"{error}; the job fails if that also happens in the learner")
-        return Finding.of(error)
-    return load_failure_finding(error, request, field="spec.environment", name=name)
+            return SpecProblem("", f"{error}; the job fails if that also happens in the learner")
+        return error
+    return load_failure(error, request, field="spec.environment", name=name)
 
 
 @dataclass

@@ -1,12 +1,14 @@
-"""A dry run's request and its findings. Both are JSON, because a dry run is a separate process."""
+"""A dry run's request and its output. Both are JSON, because a dry run is a separate process."""
 
 import json
+from collections.abc import Callable
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from pydantic import BaseModel, ValidatorFunctionWrapHandler, field_serializer, field_validator
 
-from gvm_api.errors import SpecProblem
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.grace_period import GRACE_KEY
 from gvm_api.paths import value_at, with_default
 from gvm_api.spec import JobSpec, defaults
@@ -49,63 +51,67 @@ class Request(BaseModel, frozen=True):
         return spec
 
 
-class Finding(NamedTuple):
-    """One thing that a dry run has to say.
+class Note(NamedTuple):
+    """What a dry run says besides problems.
 
-    A `step` begins, and may take `seconds`. `shown` is for the user to look at, and `untried` was left out. A `problem`
-    is proof that the job cannot train, so whatever only failed on a made-up response is a `warning`.
+    A `step` begins, and may take `seconds`. `shown` is for the user to look at, and `untried` was left out.
     """
 
-    kind: Literal["step", "shown", "untried", "warning", "problem", "done"]
+    kind: Literal["step", "shown", "untried", "done"]
     text: str = ""
-    """That of a warning or a problem is a `SpecProblem`."""
     seconds: float = 0.0
 
-    @classmethod
-    def of(cls, source: ValueError | str) -> Finding:
-        """A problem for an error, and otherwise a warning."""
-        return cls("warning" if isinstance(source, str) else "problem", SpecProblem.of(source))
 
-    def as_line(self) -> str:
-        """The finding as JSON."""
-        text = SpecProblem.of(self.text)
-        return json.dumps([self.kind, text.parts, text.is_proved, self.seconds])
+Output = Note | SpecProblem | ValueError
+"""A problem is a warning. An error is proof that the job cannot train, which a failure on a made-up response is not."""
+Say = Callable[[Output], None]
 
-    @classmethod
-    def from_line(cls, line: bytes) -> Finding:
-        """The finding of which `as_line` wrote this."""
-        kind, parts, is_proved, seconds = json.loads(line)
-        return cls(kind, SpecProblem(*parts, is_proved=is_proved), seconds)
+
+def as_line(output: Output) -> str:
+    """The output as JSON."""
+    if isinstance(output, Note):
+        return json.dumps({"note": output})
+    if isinstance(output, SpecProblem):
+        return json.dumps({"warning": asdict(output)})
+    return json.dumps({"error": SpecProblem.of(output).parts})
+
+
+def from_line(line: bytes) -> Note | SpecProblem | SpecError:
+    """The output of which `as_line` wrote this."""
+    written = json.loads(line)
+    if "note" in written:
+        return Note(*written["note"])
+    return SpecProblem(**written["warning"]) if "warning" in written else SpecError(*written["error"])
 
 
 STEP_SECONDS = 60.0
 """Time limit for importing a library or the user's code, and for the calls of a reward."""
 
 
-def cluster_only_warning(field: str, value: str | None) -> str:
+def cluster_only_warning(field: str, value: str | None) -> SpecProblem:
     """The warning about a file or a module that only the cluster has."""
-    return f"{field} {value!r} was not checked, because it is not on this machine"
+    return SpecProblem("", f"{field} {value!r} was not checked, because it is not on this machine")
 
 
-def not_installed_warning(what: str, package: str | None) -> str:
+def not_installed_warning(what: str, package: str | None) -> SpecProblem:
     """The warning about a check that needs one of the learner's packages. `what` ends with "was" or "were"."""
-    return f"{what} not checked, because the package {package} is not installed; run gvm setup"
+    return SpecProblem("", f"{what} not checked, because the package {package} is not installed; run gvm setup")
 
 
-def load_failure_finding(
+def load_failure(
     error: ValueError, request: Request, *, field: str, name: str | None, prefix: str = ""
-) -> Finding:
-    """The finding for user code that could not be loaded here. `prefix` completes the error's field."""
+) -> SpecProblem | SpecError:
+    """The warning or the error for user code that could not be loaded here. `prefix` completes the error's field."""
     learner, problem = request.spec.learner, SpecProblem.of(error)
     problem = problem.at(prefix + problem.field if problem.field else field)
     cause = error.cause if isinstance(error, UserCodeError) else None
     if cause and cause.kind == "missing_module" and not request.runs_here:
         packages = [path.partition(":")[0].partition(".")[0] for path in (name or "").split(", ")]
-        unchecked = f"{field} {name!r} was not checked: No module named {cause.name!r}"
-        return Finding("warning", cluster_only_warning(field, name) if cause.name in packages else unchecked)
+        unchecked = SpecProblem("", f"{field} {name!r} was not checked: No module named {cause.name!r}")
+        return cluster_only_warning(field, name) if cause.name in packages else unchecked
     changes_pod = any(key != GRACE_KEY for part in learner.pod_template.values() for key in part)
     has_learner_settings = learner.env or (not request.runs_here and (learner.image or changes_pod))
     if has_learner_settings and cause:
         fix = f"{problem.fix}, unless it needs a variable or a folder that only the learner has"
-        return Finding("warning", SpecProblem(problem.field, problem.reason, fix))
-    return Finding("problem", problem)
+        return replace(problem, fix=fix)
+    return SpecError.wrapping(problem)

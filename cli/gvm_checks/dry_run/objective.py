@@ -1,11 +1,18 @@
 """Compares the teacher with the policy, and tries the user's own loss and advantage."""
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec.teacher import TEACHER
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_checks.dry_run.findings import (
+    STEP_SECONDS,
+    Note,
+    Request,
+    Say,
+    load_failure,
+    not_installed_warning,
+)
 from gvm_checks.dry_run.tokenizer import DOWNLOAD_SECONDS, tokenizer_folder
 from gvm_host.model_folder import base_of, is_hub_id
 from gvm_tasks.prompts.files.formats import one_line
@@ -14,24 +21,20 @@ if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 
-async def try_objective(
-    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
-) -> None:
+async def try_objective(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> None:
     """Try the parts of `algorithm` that the user provides."""
     await _try_teacher(request, tokenizer, say)
     _try_functions(request, say)
 
 
-async def _try_teacher(
-    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
-) -> None:
+async def _try_teacher(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> None:
     """Compare vocabularies and end tokens. Never downloads weights."""
     if (teacher := request.spec.algorithm.teacher) is None:
         return
-    say(Finding("step", "comparing the teacher with the policy", DOWNLOAD_SECONDS + STEP_SECONDS))
+    say(Note("step", "comparing the teacher with the policy", DOWNLOAD_SECONDS + STEP_SECONDS))
     try:
         if tokenizer is None:
-            say(Finding("untried", f"{TEACHER}, because the policy's tokenizer was not loaded"))
+            say(Note("untried", f"{TEACHER}, because the policy's tokenizer was not loaded"))
         elif teacher.url is None:
             _compare_files(request, tokenizer, say)
         elif request.calls_services:
@@ -39,16 +42,16 @@ async def _try_teacher(
 
             async with TeacherServer(request.spec, tokenizer) as server:
                 for warning in await server.check():
-                    say(Finding("warning", warning))
+                    say(warning)
         else:
-            say(Finding("untried", f"the server of {TEACHER}; add --call-services to compare it with the policy"))
+            say(Note("untried", f"the server of {TEACHER}; add --call-services to compare it with the policy"))
     except ValueError as error:
-        say(Finding.of(error))
+        say(error)
     except ConnectionError as error:  # it may only be reachable in the cluster
-        say(Finding("warning", str(error)))
+        say(SpecProblem.of(error))
 
 
-def _compare_files(request: Request, tokenizer: PreTrainedTokenizerBase, say: Callable[[Finding], None]) -> None:
+def _compare_files(request: Request, tokenizer: PreTrainedTokenizerBase, say: Say) -> None:
     from gvm_tasks.prompts.tokenizer import load_tokenizer
     from gvm_trainer.factory.checks import check_tokens
 
@@ -65,27 +68,27 @@ def _compare_files(request: Request, tokenizer: PreTrainedTokenizerBase, say: Ca
             tokenizer_folder(*base) if (base := base_of(path)) else path for path in (policy_folder, teacher_folder)
         )
     except Exception as error:  # noqa: BLE001 - `tokenizers` raises a bare Exception, the hub's client many kinds
-        say(Finding("untried", f"{TEACHER}, because {model.path!r} gave no tokenizer ({one_line(error)[:200]})"))
+        say(Note("untried", f"{TEACHER}, because {model.path!r} gave no tokenizer ({one_line(error)[:200]})"))
         return
     for warning in check_tokens(spec, tokenizer, teacher_tokenizer, folders=(policy_folder, teacher_folder)):
-        say(Finding("warning", warning))
+        say(warning)
 
 
-def _try_functions(request: Request, say: Callable[[Finding], None]) -> None:
+def _try_functions(request: Request, say: Say) -> None:
     """Import each function and call it on made-up responses, as the learner does when it starts."""
     for field, name in request.spec.algorithm.own_functions.items():
         if not request.has_code:
-            say(Finding("untried", f"{name}, because spec.code.path is not on this machine"))
+            say(Note("untried", f"{name}, because spec.code.path is not on this machine"))
             continue
-        say(Finding("step", f"trying spec.algorithm.{field} ({name})", STEP_SECONDS))
+        say(Note("step", f"trying spec.algorithm.{field} ({name})", STEP_SECONDS))
         try:
             _load(field, name)
         except ModuleNotFoundError as error:
-            say(Finding("warning", not_installed_warning(f"spec.algorithm.{field} was", error.name)))
+            say(not_installed_warning(f"spec.algorithm.{field} was", error.name))
         except ValueError as error:
-            say(load_failure_finding(error, request, field=f"spec.algorithm.{field}", name=name))
+            say(load_failure(error, request, field=f"spec.algorithm.{field}", name=name))
         else:
-            say(Finding("shown", f"spec.algorithm.{field}: {name} works on made-up responses"))
+            say(Note("shown", f"spec.algorithm.{field}: {name} works on made-up responses"))
 
 
 def _load(field: str, name: str) -> None:

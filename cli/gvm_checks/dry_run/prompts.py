@@ -1,12 +1,12 @@
 """Checks all rows as the learner does, and chooses a few of each data set for the later steps."""
 
 import itertools
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.spec import JobSpec
-from gvm_checks.dry_run.findings import Finding, Request
+from gvm_checks.dry_run.findings import Note, Request, Say
 from gvm_checks.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_checks.dry_run.response_limit import ResponseLimit
 from gvm_checks.dry_run.task import Task, task_warnings
@@ -58,31 +58,27 @@ class Example(NamedTuple):
         return self.data.problems.rows.where(self.row.problem.number)
 
 
-def try_prompts(
-    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
-) -> list[Example]:
+def try_prompts(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> list[Example]:
     """The first, middle and last row of each data set on this machine. None at all if a row is faulty."""
     spec = request.spec
-    say(Finding("step", "reading the data sets", READING_SECONDS))
+    say(Note("step", "reading the data sets", READING_SECONDS))
     for field, data in by_field(spec).items():
         if not is_here(data) and not is_missing(data):
-            say(Finding("untried", f"the rows of {field}.path {data.path!r}, because only a run downloads data sets"))
+            say(Note("untried", f"the rows of {field}.path {data.path!r}, because only a run downloads data sets"))
     try:
         if not all(map(is_here, spec.dataset.sets)):
             if spec.sft is not None:
-                say(Finding("untried", "the examples of spec.sft, because the training set is not on this machine"))
+                say(Note("untried", "the examples of spec.sft, because the training set is not on this machine"))
             for remark in check_files(spec):
-                say(Finding.of(remark))
+                say(remark)
             return []
         return _examples(request, tokenizer, say)
     except ValueError as error:
-        say(Finding.of(error))
+        say(error)
         return []
 
 
-def _examples(
-    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
-) -> list[Example]:
+def _examples(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> list[Example]:
     spec = request.spec
     problems = read_problems(spec, request.pins, is_wanted=is_here)
     sets = [*problems.training, *problems.evaluation.values()]
@@ -134,15 +130,15 @@ def _examples(
         ):
             warnings += task_warnings(task, reward_parts, has_environment=spec.environment is not None)
             for message in unstated_parts(task, reward_parts, is_new=request.trains and not request.resumes):
-                say(Finding.of(message))
+                say(message)
         if tokenizer is not None:
             warnings += itertools.islice(lost_text(task.problems, pairs, tokenizer), 1)
             evaluation_set = [*(None for _ in problems.training), *problems.evaluation][at]
             warnings += ResponseLimit(spec, tokenizer).long_answers(task, reward_parts[0], evaluation_set)
     for warning in warnings:
-        say(Finding.of(warning))
+        say(warning)
     for fact in problems.facts():
-        say(Finding("shown", fact))
+        say(Note("shown", fact))
     if spec.environment is None:  # an episode's prompt also describes its tools
         first = examples[0]
         say(
@@ -154,8 +150,8 @@ def _examples(
     in_examples = spec.sft.columns if spec.sft and spec.sft.dataset is None else ()
     for problem_set, pairs in zip(problems.training, chosen, strict=False):
         has_tools = shows_tools and any(row_problem.tools for row_problem, _ in pairs)
-        for finding in unseen_columns(problem_set, in_examples, has_tools=has_tools):
-            say(finding)
+        for note in unseen_columns(problem_set, in_examples, has_tools=has_tools):
+            say(note)
     return examples
 
 
@@ -170,7 +166,7 @@ def _evenly_spaced(numbers: Sequence[int]) -> list[int]:
     return sorted({numbers[(len(numbers) - 1) * at // (_NUM_EXAMPLES - 1)] for at in range(_NUM_EXAMPLES) if numbers})
 
 
-def unseen_columns(problems: Problems, in_examples: Sequence[str], *, has_tools: bool) -> Iterator[Finding]:
+def unseen_columns(problems: Problems, in_examples: Sequence[str], *, has_tools: bool) -> Iterator[Note]:
     """Names the columns that reach neither the prompts nor the examples of `sft`, if there are any."""
     data = problems.data
     used = {"", VARIABLES_COLUMN, data.id_field, *(placeholder.column for placeholder in problems.placeholders)}
@@ -181,4 +177,4 @@ def unseen_columns(problems: Problems, in_examples: Sequence[str], *, has_tools:
     named += in_examples
     taken = {part.casefold() for name in named for part in (name, name.partition(".")[0])}
     if unseen := [name for name in problems.rows.columns if name not in used and name.casefold() not in taken][:50]:
-        yield Finding("shown", f"columns of {problems.rows.source} that the model does not see: {', '.join(unseen)}")
+        yield Note("shown", f"columns of {problems.rows.source} that the model does not see: {', '.join(unseen)}")

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecProblem
-from gvm_checks.dry_run.findings import Finding
+from gvm_checks.dry_run.findings import Note
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import TokenIds
 from gvm_tasks.images.placement import ModelInput, placed_in
@@ -20,7 +20,7 @@ _LONGEST_SHOWN, _SHORTEST_PART = 3000, 200
 _MOST_SEQUENCES = 3
 
 
-def shown_prompt(where: str, token_ids: ModelInput, tokenizer: PreTrainedTokenizerBase) -> Finding:
+def shown_prompt(where: str, token_ids: ModelInput, tokenizer: PreTrainedTokenizerBase) -> Note:
     """A prompt as its tokens spell it, which also shows what the tokenizer has lost."""
     text = str(tokenizer.decode(list(token_ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))
     if placed := placed_in(token_ids):
@@ -28,12 +28,12 @@ def shown_prompt(where: str, token_ids: ModelInput, tokenizer: PreTrainedTokeniz
         text = re.sub(
             f"({re.escape(placeholder)})+", lambda run: f"[{run[0].count(placeholder)} × {placeholder}]", text
         )
-    return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
+    return Note("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
 
 
 def shown_example(
     where: str, sequences: Sequence[Sequence[tuple[TokenIds, bool]]], tokenizer: PreTrainedTokenizerBase
-) -> Finding:
+) -> Note:
     """An example of `sft`. Each of its sequences consists of parts, which are learned or not."""
     lengths = [(len(tokens), is_learned) for parts in sequences for tokens, is_learned in parts]
     num_tokens, num_learned = sum(n for n, _ in lengths), sum(n for n, is_learned in lengths if is_learned)
@@ -48,13 +48,13 @@ def shown_example(
             part = _shortened(text[len(before) :], max(_LONGEST_SHOWN // len(parts), _SHORTEST_PART))
             shown, before = shown + (f"⟦{part}⟧" if is_learned else part), text
         lines.append(_indented(shown))
-    return Finding("shown", "\n".join(lines))
+    return Note("shown", "\n".join(lines))
 
 
-def shown_messages(where: str, messages: Sequence[Message]) -> Finding:
+def shown_messages(where: str, messages: Sequence[Message]) -> Note:
     """A prompt for which there is no tokenizer."""
     text = "\n".join(f"{message['role']}: {message['content']}" for message in messages).replace(IMAGE_MARK, "[image]")
-    return Finding("shown", f"{where}, as the model reads it, apart from the chat template:\n{_quoted(text)}")
+    return Note("shown", f"{where}, as the model reads it, apart from the chat template:\n{_quoted(text)}")
 
 
 def _quoted(text: str) -> str:
@@ -72,7 +72,7 @@ def _indented(text: str) -> str:
 
 def lost_text(
     problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: PreTrainedTokenizerBase
-) -> Iterator[str]:
+) -> Iterator[SpecProblem]:
     """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
     for problem, prompt in pairs:
         where, text = problems.rows.where(problem.number), "".join(prompt.text.split())

@@ -4,18 +4,25 @@ import asyncio
 import itertools
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
 
-from gvm_api.errors import SpecProblem
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.job_file.reward_use import undefined_correctness
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_checks.dry_run.episodes import REASONING, Attempt, replies
 from gvm_checks.dry_run.evasion import evasion_warning
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_checks.dry_run.findings import (
+    STEP_SECONDS,
+    Note,
+    Request,
+    Say,
+    load_failure,
+    not_installed_warning,
+)
 from gvm_checks.dry_run.incentives import incentive_warnings
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.thresholds import accepted_wrong_answer, confusion, judged_pairs, plausible_miss
@@ -35,9 +42,7 @@ _TRIAL_SECONDS = 40.0
 _EVASION_SECONDS, _EVASION_SECONDS_BEFORE_A_RUN = 10.0, 1.0
 
 
-async def try_rewards(
-    request: Request, writer: Writer, attempts: Sequence[Attempt], say: Callable[[Finding], None]
-) -> list[str]:
+async def try_rewards(request: Request, writer: Writer, attempts: Sequence[Attempt], say: Say) -> list[str]:
     """Say what each part gives for the first row, and where it fails. Returns the names of those that were loaded."""
     reward, made_up = request.spec.reward, attempts
     judged_by_part: dict[str, Judged] = {}
@@ -50,17 +55,17 @@ async def try_rewards(
             continue
         if not _is_worth_loading(request, part, part_attempts):
             continue
-        say(Finding("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
+        say(Note("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
         try:
             verifier = Verifier(with_only_part(reward, at), request.spec, is_watched=True)
         except ValueError as error:
-            say(load_failure_finding(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
+            say(load_failure(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
             continue
         with verifier:
             judged = await _judge_attempts(verifier, part, part_attempts, request.spec)
             own = [each for each in judged if any(each[0] is attempt for attempt in made_up)]
-            for finding in _failure_findings(reward, field, own):
-                say(finding)
+            for failure in _failures(reward, field, own):
+                say(failure)
             values = _values(part, judged)
             if own and not _is_unreachable(part, judged):
                 trials = _Trials(request=request, verifier=verifier, part=part, field=field, writer=writer, say=say)
@@ -72,9 +77,9 @@ async def try_rewards(
         if not _has_verdicts(part, values):
             value = next(value for value in values if not is_verdict(value))
             if refusal := undefined_correctness(request.spec, part.name, value, trains=request.trains):
-                say(Finding.of(refusal))
+                say(refusal)
     for warning in incentive_warnings(reward, judged_by_part):
-        say(Finding.of(warning))
+        say(warning)
     if any(judged_by_part.values()):
         say(_table(reward, judged_by_part))
     return list(judged_by_part)
@@ -89,13 +94,13 @@ class _Trials:
     part: RewardPart
     field: str
     writer: Writer
-    say: Callable[[Finding], None]
+    say: Say
 
     async def run(self, judged: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
         """Returns right and wrong responses for the user to look at, and all values that the part has given."""
         first = self.request.spec.reward.deciding_first
         decided = [each for each in judged if (each[0].example.prompt.rewards or first)[0] == self.part.name]
-        self.say(Finding("step", f"trying other responses with {self.field}", _TRIAL_SECONDS + STEP_SECONDS))
+        self.say(Note("step", f"trying other responses with {self.field}", _TRIAL_SECONDS + STEP_SECONDS))
         await self._try_evasion(decided)
         try:
             async with asyncio.timeout(_TRIAL_SECONDS):
@@ -104,7 +109,7 @@ class _Trials:
                 await self._try_scope([attempt for attempt in tried if attempt.example is tried[0].example])
                 return found, values
         except TimeoutError:
-            self.say(Finding("untried", f"scope and threshold of {self.field}, because its calls take too long"))
+            self.say(Note("untried", f"scope and threshold of {self.field}, because its calls take too long"))
             return [], []
 
     async def _try_scope(self, attempts: Sequence[Attempt]) -> None:
@@ -121,7 +126,7 @@ class _Trials:
             group += [(self.writer.reply(prompt, text), None) for text in others]
         if error := await scope_error(self.verifier, self.part, self.field, prompt, group):
             # A job that evaluates or resumes a run keeps the rewards that it has had.
-            self.say(Finding.of(error if self.request.trains and not self.request.resumes else error.problem))
+            self.say(error if self.request.trains and not self.request.resumes else error.problem)
 
     async def _try_threshold(self, decided: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
         part, values = self.part, _values(self.part, decided)
@@ -159,7 +164,7 @@ class _Trials:
         for tried in by_set.values():
             share = seconds / len(by_set)
             if warning := await evasion_warning(self.verifier, part, self.field, self.writer, tried, seconds=share):
-                self.say(Finding.of(warning))
+                self.say(warning)
 
 
 def _values(part: RewardPart, judged: Judged) -> list[float]:
@@ -176,15 +181,15 @@ def _name(part: RewardPart) -> str:
     return part.function or part.type
 
 
-def _reason_to_skip(request: Request, part: RewardPart, field: str) -> Finding | None:
+def _reason_to_skip(request: Request, part: RewardPart, field: str) -> Note | SpecProblem | None:
     if part.type == "http" and not request.calls_services:
-        return Finding("untried", f"the service of {field}; add --call-services to send it a few rows")
+        return Note("untried", f"the service of {field}; add --call-services to send it a few rows")
     if unset := [name for name in part.header_variables if name not in os.environ]:
-        return Finding("untried", f"the service of {field}, because the variable {unset[0]} is not set here")
+        return Note("untried", f"the service of {field}, because the variable {unset[0]} is not set here")
     if part.type == "python" and not request.has_code:
-        return Finding("untried", f"{part.function}, because spec.code.path is not on this machine")
+        return Note("untried", f"{part.function}, because spec.code.path is not on this machine")
     if part.type == "math" and find_spec("mpmath") is None:
-        return Finding("warning", not_installed_warning(f"{field} was", "mpmath"))
+        return not_installed_warning(f"{field} was", "mpmath")
     return None
 
 
@@ -248,13 +253,13 @@ def _is_unreachable(part: RewardPart, judged: Judged) -> bool:
     )
 
 
-def _failure_findings(reward: RewardSpec, field: str, judged: Judged) -> Iterator[Finding]:
+def _failures(reward: RewardSpec, field: str, judged: Judged) -> Iterator[SpecProblem | SpecError]:
     """Findings for responses that could not be judged. Only a missing column is a problem: it fails any response."""
     failed = [(attempt, verdict) for attempt, verdict in judged if verdict.outcome in ("timeout", "error")]
     for attempt, verdict in failed:
         if attempt.example.is_for_training and verdict.cause and verdict.cause.kind == "missing_column":
             fix = "rename the parameter or the column, or give the parameter a default"
-            yield Finding("problem", SpecProblem(field, f"{verdict.message} ({attempt.example.where})", fix))
+            yield SpecError(field, f"{verdict.message} ({attempt.example.where})", fix)
             return
     if failed:
         attempt, verdict = failed[0]
@@ -265,10 +270,10 @@ def _failure_findings(reward: RewardSpec, field: str, judged: Judged) -> Iterato
             result = f"none was accepted; a run gives such responses the failureReward, {reward.failure_reward:g}"
         counts = f"{len(failed)} of {len(judged)} made-up responses could not be judged"
         fix = f"{counts}, first {_shorten(attempt.rollout.text)} to {attempt.example.where}, and {result}"
-        yield Finding("warning", SpecProblem(field, verdict.message, fix))
+        yield SpecProblem(field, verdict.message, fix)
 
 
-def _table(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -> Finding:
+def _table(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -> Note:
     """What each part gives the responses to the first row."""
     first = next(attempt.example for judged in judged_by_part.values() for attempt, _ in judged)
     by_text: dict[str, dict[str, str]] = {}
@@ -281,7 +286,7 @@ def _table(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -> Finding:
                 by_text.setdefault(attempt.rollout.text, {})[part.name] = f"{part.name} {value}"
     width = max(len(_shorten(text)) for text in by_text)
     lines = [f"  {_shorten(text):{width}}  {', '.join(values.values())}" for text, values in by_text.items()]
-    return Finding("shown", "\n".join([f"made-up responses to {first.where}:", *lines]))
+    return Note("shown", "\n".join([f"made-up responses to {first.where}:", *lines]))
 
 
 def _value(part: RewardPart, attempt: Attempt, verdict: Verdict, *, with_outcome: bool) -> str:

@@ -2,14 +2,15 @@
 
 import itertools
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say
 from gvm_checks.dry_run.prompts import READING_SECONDS, unseen_columns
 from gvm_checks.dry_run.rendered import lost_text, shown_example
 from gvm_checks.dry_run.rewards import with_only_part
@@ -35,12 +36,9 @@ _MOST_TOKENS = 2_000_000
 _READING = "reading the examples of spec.sft"
 
 _Response = tuple[WorkedRow, Prompt, Rollout]
-_Say = Callable[[Finding], None]
 
 
-async def try_sft(
-    request: Request, tokenizer: PreTrainedTokenizerBase | None, loaded: Iterable[str], say: _Say
-) -> None:
+async def try_sft(request: Request, tokenizer: PreTrainedTokenizerBase | None, loaded: Iterable[str], say: Say) -> None:
     """Name the rows that are left out or rejected. `loaded` names the reward's parts that work on this machine."""
     spec = request.spec
     assert spec.sft is not None
@@ -50,7 +48,7 @@ async def try_sft(
         return  # the run keeps its examples
 
     def renew_deadline(*_: object) -> None:
-        say(Finding("step", _READING, READING_SECONDS))
+        say(Note("step", _READING, READING_SECONDS))
 
     renew_deadline()
     tools = None if tokenizer is None else await _episode_tools(request, tokenizer)
@@ -61,14 +59,14 @@ async def try_sft(
             summary, rest = _tokenised(spec, tokenizer, tools, say, renew_deadline)
         responses = list(itertools.islice(rest, _MOST_JUDGED))
     except ValueError as error:
-        say(Finding.of(error))
+        say(error)
         return
     num_judged, num_rejected = await _judge(spec, responses, loaded, say)
     if num_judged:
         summary += f"; the reward accepts {num_judged - num_rejected:,} of the {num_judged:,} that it judged"
-    say(Finding("shown", f"spec.sft trains on {summary}"))
+    say(Note("shown", f"spec.sft trains on {summary}"))
     if not num_judged:
-        say(Finding("untried", "the reward on the examples of spec.sft, of which it could judge none"))
+        say(Note("untried", "the reward on the examples of spec.sft, of which it could judge none"))
 
 
 async def _episode_tools(request: Request, tokenizer: PreTrainedTokenizerBase) -> EpisodeTools | None:
@@ -85,7 +83,7 @@ async def _episode_tools(request: Request, tokenizer: PreTrainedTokenizerBase) -
         return None
 
 
-async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable[str], say: _Say) -> tuple[int, int]:
+async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable[str], say: Say) -> tuple[int, int]:
     """Returns how many responses were judged, and how many of those were rejected."""
     num_judged, rejected, failed, failure = 0, [], [], ""
     for at, part in enumerate(spec.reward.resolved_parts):
@@ -99,9 +97,9 @@ async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable
         if not asked or part.name not in loaded or (spec.environment and not part.is_built_in):
             continue
         if part.scope == "group":
-            say(Finding("untried", f"{part.function} on the examples of spec.sft, because it compares a group"))
+            say(Note("untried", f"{part.function} on the examples of spec.sft, because it compares a group"))
             continue
-        say(Finding("step", "judging the examples of spec.sft", _JUDGING_SECONDS + STEP_SECONDS))
+        say(Note("step", "judging the examples of spec.sft", _JUDGING_SECONDS + STEP_SECONDS))
         with Verifier(with_only_part(spec.reward, at), spec) as reward:
             deadline = time.monotonic() + _JUDGING_SECONDS
             for row, prompt, rollout in asked[: _MOST_SENT if part.type == "http" else None]:
@@ -116,16 +114,16 @@ async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable
                     break
     fix = "correct or remove them, or the model learns them too"
     for warning in rows_warning(rejected, "rejected by the reward", fix) + rows_warning(failed, "not judged", failure):
-        say(Finding.of(warning))
+        say(warning)
     return num_judged, len(rejected)
 
 
-def _untokenised(spec: JobSpec, say: _Say, on_progress: OnProgress) -> tuple[str, Iterator[_Response]]:
+def _untokenised(spec: JobSpec, say: Say, on_progress: OnProgress) -> tuple[str, Iterator[_Response]]:
     problems = read_problems(spec, is_wanted=is_here)
     rows = worked_rows(spec, problems.training, problems.evaluation, on_progress=on_progress)
     _report_rows(spec, rows, rows.warnings, say)
     lacking = "the tokenizer or the environment is not here" if spec.environment else "there is no tokenizer"
-    say(Finding("untried", f"the lengths of the examples of spec.sft, because {lacking}"))
+    say(Note("untried", f"the lengths of the examples of spec.sft, because {lacking}"))
     used, writer = rows.places[: rows.sft.steps * rows.sft.batch_size], Writer(spec)
 
     def as_sampled(row: WorkedRow) -> _Response:
@@ -137,7 +135,7 @@ def _untokenised(spec: JobSpec, say: _Say, on_progress: OnProgress) -> tuple[str
 
 
 def _tokenised(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, tools: EpisodeTools, say: _Say, on_progress: OnProgress
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, tools: EpisodeTools, say: Say, on_progress: OnProgress
 ) -> tuple[str, Iterator[_Response]]:
     # These need transformers.
     from gvm_tasks.prompts.lazy_prompts import rendered_prompt
@@ -172,7 +170,7 @@ def _tokenised(
     summary = _share(len(examples.used) + examples.num_unchecked, examples.num_spare)
     if examples.num_unchecked:
         unchecked = counted(examples.num_unchecked, "further example")
-        say(Finding("untried", f"the tokens of {unchecked} of spec.sft, which the learner checks when it starts"))
+        say(Note("untried", f"the tokens of {unchecked} of spec.sft, which the learner checks when it starts"))
         summary = f"at most {summary}"
     return summary, (as_sampled(example) for example in examples if _ends_with_reply(example.row))
 
@@ -187,16 +185,16 @@ def _ends_with_reply(row: WorkedRow) -> bool:
     return not is_asked_again and "tool_calls" not in row.turns[-1].message
 
 
-def _report_rows(spec: JobSpec, rows: WorkedRows, warnings: Iterable[str], say: _Say) -> None:
+def _report_rows(spec: JobSpec, rows: WorkedRows, warnings: Iterable[SpecProblem], say: Say) -> None:
     for warning in warnings:
-        say(Finding.of(warning))
+        say(warning)
     if rows.sft.dataset is not None:  # the columns of the training set have been named
         has_tools = spec.dataset.show_tools is not False and any(
             row.problem.tools for row in rows.at(rows.places[:100])
         )
-        for finding in unseen_columns(
+        for note in unseen_columns(
             rows.sets[0],
             (*rows.columns, *rows.sft.columns, *(rows.schema_columns if has_tools else ())),
             has_tools=has_tools,
         ):
-            say(finding)
+            say(note)

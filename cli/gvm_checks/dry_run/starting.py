@@ -13,16 +13,17 @@ from pathlib import Path
 from typing import IO
 
 from gvm_api import env
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, from_line
 from gvm_checks.job_inputs import learner_variables
 from gvm_host.parent_end import end_with_this_process
 from gvm_host.temporary import IMAGES_PREFIX, delete_abandoned
 from gvm_host.user_code import code_folder
 
 
-def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
-    """The findings, as they are made. A step that crashes or misses its deadline ends them with a warning."""
+def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Note | SpecProblem | SpecError]:
+    """The output, as it is made. A step that crashes or misses its deadline ends it with a warning."""
     with tempfile.TemporaryFile() as request_file, tempfile.TemporaryFile() as log:
         request_file.write(request.model_dump_json(ensure_ascii=True).encode())
         request_file.seek(0)
@@ -37,7 +38,7 @@ def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
         ) as process:
             assert process.stdout is not None
             try:
-                yield from _findings(process.stdout, log)
+                yield from _read(process.stdout, log)
             finally:
                 with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter if all have ended
                     os.killpg(process.pid, signal.SIGKILL)
@@ -56,23 +57,24 @@ def _variables(job: GVMTrainingJob, request: Request) -> dict[str, str]:
     return {name: value for name, value in variables.items() if name not in in_pods}
 
 
-def _findings(output: IO[bytes], log: IO[bytes]) -> Iterator[Finding]:
+def _read(output: IO[bytes], log: IO[bytes]) -> Iterator[Note | SpecProblem | SpecError]:
     lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
     threading.Thread(target=_forward, args=(output, lines), daemon=True).start()
-    step = Finding("step", "starting", STEP_SECONDS)
+    step = Note("step", "starting", STEP_SECONDS)
     try:
         while line := lines.get(timeout=step.seconds):
-            finding = Finding.from_line(line)
-            if finding.kind == "done":
-                return
-            step = finding if finding.kind == "step" else step
-            yield finding
+            match said := from_line(line):
+                case Note(kind="done"):
+                    return
+                case Note(kind="step"):
+                    step = said
+            yield said
         log.seek(max(log.seek(0, os.SEEK_END) - 1000, 0))
         *_, last_line = ["", *log.read().decode(errors="replace").strip().splitlines()]
         cause = f"failed ({last_line or 'it was killed'})"
     except queue.Empty:
         cause = f"took longer than {step.seconds:g} s"
-    yield Finding("warning", f"the rest of the job was not checked, because {step.text} {cause}")
+    yield SpecProblem("", f"the rest of the job was not checked, because {step.text} {cause}")
 
 
 def _forward(output: IO[bytes], lines: queue.SimpleQueue[bytes]) -> None:

@@ -1,4 +1,4 @@
-"""Looks for a wrong answer that a user's reward accepts. Finding none proves nothing, so it derives no threshold."""
+"""Looks for a wrong answer that a user's reward accepts. Note none proves nothing, so it derives no threshold."""
 
 import re
 import string
@@ -11,7 +11,7 @@ from gvm_api.errors import SpecProblem
 from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.episodes import REASONING, Attempt, ResponseKind, answer_text
-from gvm_checks.dry_run.findings import Finding
+from gvm_checks.dry_run.findings import Note
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.task.answers import USUAL_FORMS
 from gvm_checks.dry_run.task.forms import BARE, BOX, Form
@@ -106,7 +106,7 @@ async def _scored(
     return None if value is None else Scored(value, attempt, verdict)
 
 
-def confusion(pairs: Sequence[Pair], part: RewardPart, field: str, *, inputs: str) -> Finding | None:
+def confusion(pairs: Sequence[Pair], part: RewardPart, field: str, *, inputs: str) -> Note | SpecProblem | None:
     """A warning if the part tells none of these pairs apart. Only a remark if it may need what cannot be made up.
 
     `inputs` says what the parameters get of a function that has given all responses the same value.
@@ -117,20 +117,20 @@ def confusion(pairs: Sequence[Pair], part: RewardPart, field: str, *, inputs: st
     reason = f"a right answer gets no more than a wrong one: {right.text}, and {wrong.text}"
     row = right.attempt.example.row
     if row.kind == "open" or not (inputs or part.accepts(wrong.value) or len(list(_asked_forms(row))) == 1):
-        return Finding("shown", f"among the made-up responses, {reason}; try real ones with gvm score --job")
+        return Note("shown", f"among the made-up responses, {reason}; try real ones with gvm score --job")
     reason += f", as do all made-up responses ({inputs})" if inputs else ""
     fix = "unless it needs more than the row's answer, correct the reward, or ask for its form in the prompt"
-    return Finding("warning", SpecProblem(field, reason, f"{fix}; gvm score --job tries other responses"))
+    return SpecProblem(field, reason, f"{fix}; gvm score --job tries other responses")
 
 
-def accepted_wrong_answer(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | None:
+def accepted_wrong_answer(pairs: Sequence[Pair], part: RewardPart, field: str) -> SpecProblem | None:
     """A proved warning if the threshold accepts an answer that the reward has noticed to be wrong."""
     wrong = max((pair.wrong for pair in pairs if pair.is_told_apart), key=lambda each: each.value, default=None)
     if wrong is None or not part.accepts(wrong.value):
         return None
     reason = f"{part.threshold:g} makes wrong answers count as correct, also in the accuracy: {wrong.text}"
     fix = "set it to the lowest reward of a correct response, or let a part that only judges the answer decide"
-    return Finding("warning", SpecProblem(f"{field}.acceptThreshold", reason, f"{fix} (acceptBy)", is_proved=True))
+    return SpecProblem(f"{field}.acceptThreshold", reason, f"{fix} (acceptBy)", is_proved=True)
 
 
 def _asked_forms(row: TaskRow) -> Iterator[Form]:

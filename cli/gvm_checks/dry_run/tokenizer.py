@@ -3,14 +3,19 @@
 import json
 import sys
 import threading
-from collections.abc import Callable
 from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gvm_api.errors import SpecProblem
+from gvm_api.errors import SpecError
 from gvm_api.spec import ModelSpec
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed_warning
+from gvm_checks.dry_run.findings import (
+    STEP_SECONDS,
+    Note,
+    Request,
+    Say,
+    not_installed_warning,
+)
 from gvm_checks.dry_run.weights import models_to_load
 from gvm_host.model_folder import base_of, has_tokenizer, is_hub_id
 from gvm_tasks.prompts.file_checks import is_here
@@ -24,17 +29,17 @@ _TEMPLATES = ("*.jinja", "chat_template.json")
 DOWNLOAD_SECONDS = 20.0
 
 
-def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> PreTrainedTokenizerBase | None:
+def find_tokenizer(request: Request, say: Say) -> PreTrainedTokenizerBase | None:
     """The tokenizer that the learner will load. None if there is nothing to render, or after saying why."""
     spec, model = request.spec, request.spec.model
     if not all(map(is_here, spec.dataset.sets)) and spec.environment is None and spec.algorithm.teacher is None:
         return None
-    say(Finding("step", "loading the tokenizer", DOWNLOAD_SECONDS + STEP_SECONDS))
+    say(Note("step", "loading the tokenizer", DOWNLOAD_SECONDS + STEP_SECONDS))
     if model.trust_remote_code:
-        say(Finding("untried", "the chat template, because the tokenizer may run the model's code"))
+        say(Note("untried", "the chat template, because the tokenizer may run the model's code"))
         return None
     if not is_hub_id(model.path) and not Path(model.path).is_dir():
-        say(Finding("untried", "the chat template, because the model is not on this machine"))
+        say(Note("untried", "the chat template, because the model is not on this machine"))
         return None
     if not (spec.has_images or spec.environment or spec.algorithm.own_functions or models_to_load(request)):
         # Stops transformers from importing torch, which takes longer than all the rest. Workers are unaffected.
@@ -48,12 +53,12 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> PreTrain
         cause = one_line(error)[:200]
         may_need_torch = isinstance(error, ImportError | NameError | AttributeError)
         if isinstance(error, ModuleNotFoundError) and error.name != "torch":
-            say(Finding("warning", not_installed_warning("the chat template was", error.name)))
+            say(not_installed_warning("the chat template was", error.name))
         elif Path(model.path, "tokenizer.json").is_file() and not may_need_torch:
             reason = f"its tokenizer cannot be loaded ({cause})"
-            say(Finding("problem", SpecProblem("spec.model.path", reason, "save it again")))
+            say(SpecError("spec.model.path", reason, "save it again"))
         else:
-            say(Finding("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
+            say(Note("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
     return None
 
 

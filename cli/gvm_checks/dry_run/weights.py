@@ -1,13 +1,18 @@
 """Checks that the local models of a job have all weights, and fit their adapters. A run leaves this to the learner."""
 
 import json
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import ModelSpec
-from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed_warning
+from gvm_checks.dry_run.findings import (
+    STEP_SECONDS,
+    Note,
+    Request,
+    Say,
+    not_installed_warning,
+)
 from gvm_host.adapter_fields import check_fields
 from gvm_host.model_folder import ADAPTER_CONFIG, base_of, is_hub_id, read_adapter_config
 from gvm_tasks.prompts.files.formats import one_line
@@ -26,19 +31,19 @@ _LAYERS = {
 """The weights in each layer of the most common model types."""
 
 
-def try_weights(request: Request, say: Callable[[Finding], None]) -> None:
+def try_weights(request: Request, say: Say) -> None:
     """Load each model that may be incomplete as the learner does, but without allocating its weights."""
     _try_hub_adapters(request, say)
     for field, model in models_to_load(request).items():
-        say(Finding("step", f"checking the weights of {field}", 3 * STEP_SECONDS))
+        say(Note("step", f"checking the weights of {field}", 3 * STEP_SECONDS))
         try:
             _load(model)
         except ModuleNotFoundError as error:
-            say(Finding("warning", not_installed_warning(f"the weights of {field} were", error.name)))
+            say(not_installed_warning(f"the weights of {field} were", error.name))
         except SpecError as error:
-            say(Finding.of(error if error.field.startswith("spec.model.lora") else error.at(field)))
+            say(error if error.field.startswith("spec.model.lora") else error.at(field))
         except Exception as error:  # noqa: BLE001 - each format has its own errors, and the learner's image may differ
-            say(Finding.of(SpecProblem(field, f"its weights cannot be loaded here ({one_line(error)[:200]})")))
+            say(SpecProblem(field, f"its weights cannot be loaded here ({one_line(error)[:200]})"))
 
 
 def _load(model: ModelSpec) -> None:
@@ -61,7 +66,7 @@ def _load(model: ModelSpec) -> None:
             adapter.check_trainable(loaded, model.lora)
 
 
-def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
+def _try_hub_adapters(request: Request, say: Say) -> None:
     """Check the settings of adapters on the hub, which are downloaded with their tokenizer."""
     if not request.pins.is_new or (request.runs_here and request.spec.storage.mirror):
         return  # only the learner can tell whether the mirror has a run
@@ -73,11 +78,11 @@ def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
 
             if isinstance(file := try_to_load_from_cache(model.path, ADAPTER_CONFIG, revision=model.revision), str):
                 for warning in check_fields(model.path, read_adapter_config(str(Path(file).parent)), ()):
-                    say(Finding.of(SpecProblem.of(warning).at(field)))
+                    say(warning.at(field))
         except ModuleNotFoundError:
             return  # nothing has been downloaded
         except SpecError as error:
-            say(Finding.of(error.at(field)))
+            say(error.at(field))
 
 
 def models_to_load(request: Request) -> dict[str, ModelSpec]:

@@ -25,7 +25,7 @@ def needed_size(spec: JobSpec, bytes_each: int) -> str:
     return f"{math.ceil(1.1 * needed / 2**30)}Gi"  # a tenth more for samples and the final model
 
 
-def volume_warnings(spec: JobSpec) -> list[str]:
+def volume_warnings(spec: JobSpec) -> list[SpecProblem]:
     """A warning if the volume would fill up, which may only happen hours into the run.
 
     None for a model whose configuration is not on this machine, or that `gvm plan` does not know.

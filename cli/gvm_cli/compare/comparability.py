@@ -58,7 +58,7 @@ def check_comparable(groups: Sequence[Group], token_tolerance: float = DEFAULT_T
         for cell in (cell for cell in cells if len(_policies(cell)) > 1 or not is_sweep):
             problems += _unfair_differences(cell, token_tolerance)
     if problems := problems or list(input_differences(runs)):
-        raise ValueError("\n".join([*dict.fromkeys(problems), _ANYWAY]))
+        raise ValueError("\n".join([*dict.fromkeys(map(str, problems)), _ANYWAY]))
 
 
 def sweep_remarks(groups: Sequence[Group]) -> list[str]:
@@ -188,7 +188,7 @@ def _as_product(run: Run) -> str:
 def _check_averaged(groups: Sequence[Group]) -> None:
     """Raise ValueError unless the runs of each group have the same settings and different seeds."""
     if problems := [problem for group in groups for problem in _differences_within(group)]:
-        raise ValueError("\n".join(dict.fromkeys(problems)))
+        raise ValueError("\n".join(dict.fromkeys(map(str, problems))))
 
 
 def _differences_within(group: Group) -> Iterator[SpecProblem]:

@@ -89,9 +89,11 @@ def evaluate(
     # With --cluster, an argument that is not a file names a job.
     is_run = file.is_dir() or not (is_here or file.exists() or file.suffix)
     if is_here and not (file.exists() or file.suffix):
-        raise InvalidJobError([f"{file}: is no run directory or job file; for a job in a cluster, add --cluster"])
+        raise InvalidJobError(
+            [SpecProblem(str(file), "is no run directory or job file", "for a job in a cluster, add --cluster")]
+        )
     if is_run and run_dir is not None:
-        raise InvalidJobError([f"--run-dir: has no effect, because {file} names the run; remove it"])
+        raise InvalidJobError([SpecProblem("--run-dir", f"has no effect, because {file} names the run", "remove it")])
     with ExitStack() as stack:
         if not is_run:
             job, warnings = read_here(file, overrides)
@@ -211,7 +213,7 @@ def _execute(plan: _Plan, variables: dict[str, str], *, timeout: int, keep: bool
             _print(results, as_json=as_json)
 
 
-def _check(job: GVMTrainingJob) -> list[str]:
+def _check(job: GVMTrainingJob) -> list[SpecProblem]:
     """Run `check_job`, and drop its warnings about training."""
     try:
         remarks = check_job(job, runs_here=True, trains=False, pins=pins_of_model(job.spec.model.path))
@@ -219,7 +221,7 @@ def _check(job: GVMTrainingJob) -> list[str]:
         errors = [problem.at("--model") if problem.field == "spec.model.path" else problem for problem in error.errors]
         raise InvalidJobError(errors) from error
     sections = ("spec.evaluation", "spec.reward")
-    return [remark for remark in remarks if SpecProblem.of(remark).field.startswith(sections)]
+    return [remark for remark in remarks if remark.field.startswith(sections)]
 
 
 def _print(by_model: dict[str, Evaluated], *, as_json: bool) -> None:

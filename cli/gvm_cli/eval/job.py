@@ -7,6 +7,7 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.base import Manifest
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
@@ -36,7 +37,9 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
         name = _free_name(dataset, taken=[*chosen, *job_sets]) if dataset not in job_sets else dataset
         chosen[name] = job_sets.get(dataset) or {**_inherited_fields(job), "name": name, "path": dataset}
     if not chosen:
-        raise InvalidJobError(["--dataset: is missing, and the job has no spec.evaluation.datasets; give one of them"])
+        raise InvalidJobError(
+            [SpecProblem("--dataset", "is missing, and the job has no spec.evaluation.datasets", "give one of them")]
+        )
     changes = {name: value for name, value in fields.items() if value is not None}
     # A limit would change which rows holdOut chooses, so the learner applies it to the chosen ones.
     without_limit = {name: value for name, value in changes.items() if name != "limit"}

@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import ModelSpec
 from gvm_cli.terminal import warn
@@ -32,7 +33,7 @@ def default_model(run: RunDirectory) -> Model:
     try:
         chosen = RunModels(run, run.read_job().spec).choose()
     except ValueError as error:
-        raise InvalidJobError([f"{run.path}: {error}; name a model with --model"]) from error
+        raise InvalidJobError([SpecProblem(str(run.path), str(error), "name a model with --model")]) from error
     path = run.best_model if chosen.role == "best" else run.final_model if chosen.role == "final" else chosen.model
     return model_here(str(path), run_dir=run.path)
 
@@ -55,7 +56,9 @@ def model_here(model_path: str, *, run_dir: Path) -> Model:
         InvalidJobError: the run has no such model, or it is an adapter whose base model is gone or has changed.
     """
     if (named := RunDirectory(Path(model_path))).checkpoints.is_dir() and not Path(model_path, "config.json").exists():
-        raise InvalidJobError([f"--model: {model_path} is a run; give {named.best_model} or {named.final_model}"])
+        raise InvalidJobError(
+            [SpecProblem("--model", f"{model_path} is a run", f"give {named.best_model} or {named.final_model}")]
+        )
     name = _model_folder(
         str(run_dir / model_path)
         if model_path.startswith("checkpoints/") and not Path(model_path).exists()
@@ -70,7 +73,7 @@ def model_here(model_path: str, *, run_dir: Path) -> Model:
         if is_adapter(model.path):
             _check_base(model)
     except ValueError as error:
-        raise InvalidJobError([f"--model {name}: {error}"]) from error
+        raise InvalidJobError([SpecProblem(f"--model {name}", str(error))]) from error
     return model
 
 

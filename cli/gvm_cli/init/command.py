@@ -10,6 +10,7 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS
@@ -99,7 +100,9 @@ def init(
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
     """
     if file.exists() and not force:
-        raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])
+        raise InvalidJobError(
+            [SpecProblem("", f"{file} already exists", "choose another name, or use --force to replace it")]
+        )
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.init.data import plan_data, read_data
     from gvm_cli.init.reward import check_method, check_option, choose_reward
@@ -159,7 +162,7 @@ def init(
     except InvalidJobError:
         raise
     except ValueError as error:
-        raise InvalidJobError([str(error)]) from error
+        raise InvalidJobError([SpecProblem.of(error)]) from error
     _print_choices(file, plan, chosen, sizes)
     if is_adapter(model) and job.spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
@@ -181,7 +184,7 @@ def _typed_command(context: typer.Context) -> list[str]:
     return words
 
 
-def _write_if_valid(file: Path, text: str, job: GVMTrainingJob) -> list[str]:
+def _write_if_valid(file: Path, text: str, job: GVMTrainingJob) -> list[SpecProblem]:
     """Returns the job's warnings. One that is refused gets an unused name instead, because its fix may be an edit."""
     try:
         warnings = check_job(job, runs_here=False, is_brief=True)

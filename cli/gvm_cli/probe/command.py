@@ -11,7 +11,7 @@ import typer
 from rich.console import Console
 
 from gvm_api import yaml_format
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError
 from gvm_api.spec.teacher import TEACHER
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
@@ -64,7 +64,9 @@ def probe(
     job, warnings = read_here(file, overrides)
     if job.spec.algorithm.teacher is not None:
         problem = "a job with a teacher samples uniformly, so there is no allocation to forecast"
-        raise InvalidJobError([SpecError(TEACHER, problem, "to see the teacher's accuracy, use gvm eval with --model")])
+        raise InvalidJobError(
+            [SpecProblem(TEACHER, problem, "to see the teacher's accuracy, use gvm eval with --model")]
+        )
     copy = trial_job(job, "probe", timeout=timeout, variables={PROBE_PROMPTS: str(prompts)})
     if cluster or namespace is not None:
         from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load

@@ -88,5 +88,6 @@ def _need_for_groups(spec: JobSpec) -> str:
         JobSpec.model_validate(fields)
     except ValidationError as error:
         first = error.errors()[0]
-        return SpecProblem.of(first.get("ctx", {}).get("error", first["msg"])).finding
+        cause = first.get("ctx", {}).get("error")
+        return SpecProblem.of(cause).finding if cause else first["msg"]
     return ""

@@ -6,14 +6,14 @@ import re
 import shlex
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO
 
 from pydantic import ValidationError
 
 from gvm_api import yaml_format
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.job_file.resolution import check_fits, resolve
@@ -91,7 +91,9 @@ def choose_to_resume(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Choi
     """
     if (path := find_run(base, job=job, is_named=is_named)) is None:
         fault = f"{base} has no run of job {job.metadata.name} with a checkpoint"
-        raise InvalidJobError([f"--resume: {fault}; name the run with --run-dir, or leave out --resume to start one"])
+        raise InvalidJobError(
+            [SpecProblem("--resume", fault, "name the run with --run-dir, or leave out --resume to start one")]
+        )
     return choose_to_continue(path, job=job)
 
 
@@ -103,9 +105,9 @@ def choose_to_continue(path: Path, *, job: GVMTrainingJob) -> Choice:
     """
     run, status = RunDirectory(path), read_status(path)
     if _job_name(path) != job.metadata.name:
-        raise InvalidJobError([SpecError("metadata.name", "cannot change while a run continues", "change it back")])
+        raise InvalidJobError([SpecProblem("metadata.name", "cannot change while a run continues", "change it back")])
     if not run.find_checkpoints() and (status.has_finished or run.final_model.exists()):
-        raise InvalidJobError([SpecError(str(path), "has no checkpoint left", "start a new run from its model")])
+        raise InvalidJobError([SpecProblem(str(path), "has no checkpoint left", "start a new run from its model")])
     return Choice(path=path, resumes=True, why=f", which {_outcome(status)}")
 
 
@@ -125,7 +127,9 @@ def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: i
         file = RunDirectory(_numbered_path(base, number)).job
         fault = "is not a job file" if file.exists() else "is missing"
         fix = "copy the run's own job file to this place to resume it, or start anew with gvm run FILE --new"
-        raise InvalidJobError([f"{file}: {fault}, so it is unclear whether the run there can be resumed; {fix}"])
+        raise InvalidJobError(
+            [SpecProblem(str(file), f"{fault}, so it is unclear whether the run there can be resumed", fix)]
+        )
 
 
 def _holds_run(run_dir: Path) -> bool:
@@ -171,14 +175,18 @@ def lock(run_dir: Path) -> IO[str]:
         file = RunDirectory(run_dir).lock.open("w")
     except OSError as error:
         raise InvalidJobError(
-            [f"--run-dir: {run_dir} cannot be written ({error.strerror}); choose another directory"]
+            [SpecProblem("--run-dir", f"{run_dir} cannot be written ({error.strerror})", "choose another directory")]
         ) from error
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
         file.close()
         raise InvalidJobError(
-            [f"--run-dir: {run_dir} is in use by another run; wait for it, or choose another directory"]
+            [
+                SpecProblem(
+                    "--run-dir", f"{run_dir} is in use by another run", "wait for it, or choose another directory"
+                )
+            ]
         ) from error
     return file
 
@@ -200,7 +208,7 @@ def check_same_job(
     """
     recorded = job_to_resume(run_dir)
     problems = [
-        SpecError(
+        SpecProblem(
             change.field,
             f"{_difference(change)} in {run_dir}, which would be resumed",
             _ways_on(change, shlex.quote(str(run_dir)), is_recorded_job=is_recorded_job),
@@ -214,7 +222,7 @@ def check_same_job(
     try:
         check_fits(continued.spec, recorded.spec)
     except SpecError as error:
-        raise InvalidJobError([error]) from error
+        raise InvalidJobError([error.problem]) from error
     return continued
 
 
@@ -245,7 +253,9 @@ def job_to_resume(run_dir: Path) -> GVMTrainingJob:
         return RunDirectory(run_dir).read_job()
     except InvalidJobError as error:
         fix = "it cannot be resumed; start anew with gvm run FILE --new"
-        raise InvalidJobError([f"{problem}; {fix}" for problem in error.problems]) from error
+        raise InvalidJobError(
+            [replace(each, fix="; ".join(filter(None, [each.fix, fix]))) for each in error.errors]
+        ) from error
 
 
 def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
@@ -282,7 +292,13 @@ def write_job(run_dir: Path, job: GVMTrainingJob, *, to: Path | None = None) -> 
         replace_file(path, manifests.job_file(job))
     except OSError as error:
         raise InvalidJobError(
-            [f"--run-dir: {path} cannot be written ({error.strerror}); fix this, or choose another directory"]
+            [
+                SpecProblem(
+                    "--run-dir",
+                    f"{path} cannot be written ({error.strerror})",
+                    "fix this, or choose another directory",
+                )
+            ]
         ) from error
 
 
@@ -314,7 +330,7 @@ def read_status(run_dir: Path) -> JobStatus:
         return JobStatus.model_validate_json(path.read_bytes(), extra="ignore")
     except ValidationError as error:
         raise InvalidJobError(
-            [f"{path}: is not a valid status file; remove it, or choose another directory"]
+            [SpecProblem(str(path), "is not a valid status file", "remove it, or choose another directory")]
         ) from error
 
 

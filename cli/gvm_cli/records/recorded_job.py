@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.overrides import override_warnings, with_larger_micro_batch
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import GVMTrainingJob, JobSpec
@@ -32,11 +33,11 @@ def with_changes(job: GVMTrainingJob, overrides: Sequence[str] | None) -> GVMTra
     return validate_job(changed, is_recorded=True)
 
 
-def _problems(manifest: dict[str, object]) -> Sequence[str]:
+def _problems(manifest: dict[str, object]) -> Sequence[SpecProblem]:
     try:
         validate_job(manifest)
     except InvalidJobError as error:
-        return error.problems
+        return error.errors
     return ()
 
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.errors import RetiredError
+from gvm_api.errors import RetiredError, SpecProblem
 from gvm_api.job_file.changes import Change, as_in_job, differences
 from gvm_api.job_file.resolution import kept_settings
 from gvm_api.load import InvalidJobError, one_line, recorded_manifest, validate_job, with_overrides
@@ -81,7 +81,7 @@ def run(
     Example: gvm run arithmetic.yaml --resume --set algorithm.maxIterations=40
     """
     if new and resume:
-        raise InvalidJobError(["--resume: cannot be combined with --new; remove one of them"])
+        raise InvalidJobError([SpecProblem("--resume", "cannot be combined with --new", "remove one of them")])
 
     def choose(job: GVMTrainingJob) -> local_runs.Choice:
         base = run_dir or Path("runs") / job.metadata.name
@@ -114,7 +114,7 @@ def run(
 def run_job(
     job: GVMTrainingJob,
     chosen: local_runs.Choice,
-    warnings: list[str],
+    warnings: list[SpecProblem],
     *,
     is_asked_to_resume: bool,
     is_recorded_job: bool = False,
@@ -185,14 +185,14 @@ def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:
     try:
         Checkpoints(run_dir, keep_last=storage.keep_last, keep_best=storage.keep_best).check()
     except ValueError as error:
-        raise InvalidJobError([str(error)]) from error
+        raise InvalidJobError([SpecProblem.of(error)]) from error
 
 
-def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
+def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[SpecProblem]:
     """Check that a run that succeeded can go on, and return the warnings about its new length."""
     if rewind := due_rewind(job, run):
         if error := length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint"):
-            raise InvalidJobError([error])
+            raise InvalidJobError([error.problem])
         return schedule_warnings(job.spec, run.read_job().spec, iteration=rewind.iteration)
     if local_runs.read_status(run.path).has_finished:
         check_goes_on(job.spec, run)
@@ -200,9 +200,11 @@ def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
     return schedule_warnings(job.spec, run.read_job().spec, iteration=max(checkpoints)) if checkpoints else []
 
 
-def _kept_warning(kept: list[Change], run_dir: Path) -> str:
+def _kept_warning(kept: list[Change], run_dir: Path) -> SpecProblem:
     values = ", ".join(f"{each.field.removeprefix('spec.')}: {as_in_job(each.before, quotes=False)}" for each in kept)
-    return f"{run_dir} keeps what it recorded for unset fields ({one_line(values)}); for a new run, use --new"
+    return SpecProblem(
+        "", f"{run_dir} keeps what it recorded for unset fields ({one_line(values)})", "for a new run, use --new"
+    )
 
 
 def _execute(
@@ -212,7 +214,7 @@ def _execute(
     again: str,
     quiet: bool,
     as_json: bool,
-    printed_warnings: list[str],
+    printed_warnings: list[SpecProblem],
 ) -> None:
     console, run_dir, files = new_console(stderr=as_json), chosen.path, RunDirectory(chosen.path)
     display = Display(

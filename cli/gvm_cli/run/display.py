@@ -12,6 +12,7 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedCo
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
+from gvm_api.errors import SpecProblem
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress as LearnerProgress
 from gvm_api.progress import Waiting
@@ -48,7 +49,7 @@ class Display:
     """If given, the start says what is being loaded, and there are findings and a time left."""
     as_json: bool = False
     quiet: bool = False
-    printed_warnings: Sequence[str] = ()
+    printed_warnings: Sequence[SpecProblem] = ()
     """The warnings of the checks before the run. The learner finds many of them again."""
     clock: Callable[[], float] = time.monotonic
     """Seconds."""

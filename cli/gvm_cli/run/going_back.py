@@ -48,7 +48,7 @@ def after_asking(rewind: Rewind, spec: JobSpec, sizes: Mapping[str, int], free_b
     return rewind.model_copy(update={"deletes_checkpoints": typer.confirm(question, default=False, err=True)})
 
 
-def space_warnings(rewind: Rewind, spec: JobSpec, sizes: Mapping[str, int], free_bytes: int) -> list[str]:
+def space_warnings(rewind: Rewind, spec: JobSpec, sizes: Mapping[str, int], free_bytes: int) -> list[SpecProblem]:
     """A warning if the checkpoints that the run will keep may not fit, which would only show hours later."""
 
     def bytes_in(folder: str) -> int:

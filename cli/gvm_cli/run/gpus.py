@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError
 from gvm_checks.local_gpus import VARIABLE, detect_gpus
 
@@ -30,7 +30,7 @@ def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]
         available = "is 1" if len(gpus) == 1 else f"are {len(gpus)}"
         raise InvalidJobError(
             [
-                SpecError(
+                SpecProblem(
                     "spec.rollout.resources, spec.learner.resources",
                     f"the job needs {num_wanted} GPUs, but there {available} ({VARIABLE} counts)",
                     "lower rollout.replicas or the limits of nvidia.com/gpu",
@@ -54,7 +54,7 @@ def in_common(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> 
     if not gpus:
         raise InvalidJobError(
             [
-                SpecError(
+                SpecProblem(
                     "spec.rollout.colocate",
                     "this machine has no GPUs to share",
                     "remove it",

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import env, names
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks import local_gpus
@@ -80,7 +80,7 @@ class Layout:
             elif key not in os.environ:
                 raise InvalidJobError(
                     [
-                        SpecError(
+                        SpecProblem(
                             f"spec.{role}.env",
                             f"the value of {key} is in the cluster",
                             f"export {key} before `gvm run`",

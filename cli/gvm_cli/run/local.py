@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import env, names
+from gvm_api.errors import SpecProblem
 from gvm_api.finding import with_warning
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
@@ -315,7 +316,7 @@ class LocalRun:
         """The learner's message about its end. Raises an error if a restart cannot help."""
         message = self._termination_message()
         if message.startswith(env.INVALID_INPUT):
-            raise InvalidJobError([message.removeprefix(env.INVALID_INPUT)])
+            raise InvalidJobError([SpecProblem("", message.removeprefix(env.INVALID_INPUT))])
         if message.startswith(env.STORAGE_UNUSABLE):
             raise RunFailedError(message.removeprefix(env.STORAGE_UNUSABLE), "volume")
         return "" if message.startswith(env.STOPPED) else message

@@ -4,7 +4,7 @@ import asyncio
 import os
 from pathlib import Path
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
@@ -22,7 +22,7 @@ def check_not_shared(job: GVMTrainingJob, *, beside: Path) -> None:
         other = _mirror_of(RunDirectory(earlier))
         if other and (other.url.rstrip("/"), other.endpoint) == (mirror.url.rstrip("/"), mirror.endpoint):
             fault = f"{mirror.url!r} holds the run in {earlier}, which a new run would continue"
-            raise InvalidJobError([SpecError(_FIELD, fault, _FIX)])
+            raise InvalidJobError([SpecProblem(_FIELD, fault, _FIX)])
 
 
 def _mirror_of(run: RunDirectory) -> MirrorSpec | None:
@@ -46,12 +46,12 @@ def check_has_no_run(job: GVMTrainingJob) -> None:
         checkpoints = layout.complete_checkpoints(asyncio.run(bucket.open_bucket(mirror).sizes()))
     except bucket.MirrorError as error:
         fault = f"{error.cause}, so --new cannot tell whether it holds a run"
-        raise InvalidJobError([SpecError(_FIELD, fault, "check the url and the credentials")]) from None
+        raise InvalidJobError([SpecProblem(_FIELD, fault, "check the url and the credentials")]) from None
     except ValueError as error:
-        raise InvalidJobError([SpecError.wrapping(error)]) from None
+        raise InvalidJobError([SpecProblem.of(error)]) from None
     finally:
         os.environ.clear()
         os.environ.update(own)
     if checkpoints:
         fault = f"{mirror.url!r} holds a run with a checkpoint of iteration {checkpoints[-1]}"
-        raise InvalidJobError([SpecError(_FIELD, fault, f"{_FIX}, or leave out --new to continue that one")])
+        raise InvalidJobError([SpecProblem(_FIELD, fault, f"{_FIX}, or leave out --new to continue that one")])

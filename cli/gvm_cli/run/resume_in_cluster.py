@@ -10,7 +10,7 @@ from collections.abc import Callable
 import typer
 
 from gvm_api import names, yaml_format
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_file.overrides import with_larger_micro_batch
@@ -121,7 +121,7 @@ def _successor(
         InvalidJobError: it would not continue the run.
     """
     if lost := sorted(lost_fields.hidden_in(old)):  # the successor would have no record of them
-        raise InvalidJobError([SpecError(", ".join(lost), "lost in a rollback of the operator", "upgrade it again")])
+        raise InvalidJobError([SpecProblem(", ".join(lost), "lost in a rollback of the operator", "upgrade it again")])
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
     same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
@@ -139,11 +139,11 @@ def _successor(
         new["metadata"] = new["metadata"] | {"annotations": (metadata.get("annotations") or {}) | requests}
     if status.phase not in TERMINAL and not (may_stop or adjusted):
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
-        raise InvalidJobError([f"{before.metadata.name}: is {status.phase}; {fix}"])
+        raise InvalidJobError([SpecProblem(before.metadata.name, f"is {status.phase}", fix)])
     _check_changes(job, before, status, has_volume=has_volume)
     check_server_length(job.spec, before.spec)
     if error := _obstacle(job, before, status, rewind):
-        raise InvalidJobError([error])
+        raise InvalidJobError([error.problem])
     iteration = status.progress.iteration if rewind is None else rewind.iteration
     warn(
         [
@@ -170,7 +170,9 @@ def _check_changes(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatu
     changed += [] if is_same_run else ["the name or the volume"]
     if changed:
         fix = f"create a new job, and set its model.path to {SCHEME}{name} or to the result of gvm export"
-        raise InvalidJobError([f"--set: {setting} cannot change while a run continues; {fix}" for setting in changed])
+        raise InvalidJobError(
+            [SpecProblem("--set", f"{setting} cannot change while a run continues", fix) for setting in changed]
+        )
 
 
 def _obstacle(

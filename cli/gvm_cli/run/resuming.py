@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.changes import Change, differences
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
@@ -89,10 +90,10 @@ def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     if has_code or changes_scores(spec, run.read_job().spec):
         spec = spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"stop": None})})
     if error := obstacle(spec, run, None, name=str(run.path)):
-        raise InvalidJobError([error])
+        raise InvalidJobError([error.problem])
 
 
-def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list[str]:
+def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list[SpecProblem]:
     """Say what another length does to a decaying learning rate after this iteration."""
     position = iteration * spec.algorithm.updates_per_iteration
     before = before.model_copy(update={"learner": spec.learner})  # a new rate is no surprise
@@ -100,7 +101,11 @@ def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list
     if old == new or iteration >= spec.algorithm.max_iterations:
         return []
     return [
-        f"spec.learner.learningRateSchedule: {spec.learner.learning_rate_schedule} now ends after iteration "
-        f"{spec.algorithm.max_iterations} instead of {before.algorithm.max_iterations}, so the learning rate jumps "
-        f"from {old:.3g} to {new:.3g}; the result will differ from that of a run that had this length from the start"
+        SpecProblem(
+            "spec.learner.learningRateSchedule",
+            f"{spec.learner.learning_rate_schedule} now ends after iteration "
+            f"{spec.algorithm.max_iterations} instead of {before.algorithm.max_iterations}, so the learning rate jumps "
+            f"from {old:.3g} to {new:.3g}; "
+            "the result will differ from that of a run that had this length from the start",
+        )
     ]

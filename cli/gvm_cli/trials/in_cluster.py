@@ -12,7 +12,7 @@ from functools import partial
 import typer
 
 from gvm_api import names
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import ClusterJob
@@ -46,7 +46,7 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
         created = ClusterJob.create(job, namespace)
     except (ValueError, ClusterError) as error:
         return Outcome(
-            failure=SpecError.wrapping(error, field="cluster"),
+            failure=SpecError.wrapping(error, field="cluster").problem,
             hints=("check kubectl auth can-i create gvmtrainingjobs",),
         )
     typer.echo(f"created job {created.name} in namespace {created.namespace}", err=True)
@@ -61,7 +61,7 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
         return replace(outcome, log=log, run=run, tidy=partial(_delete, created))
     except ClusterError as error:
         return Outcome(
-            failure=SpecError.wrapping(error, field="cluster"),
+            failure=SpecError.wrapping(error, field="cluster").problem,
             hints=("check the connection, and kubectl auth can-i get pods/log",),
         )
     finally:
@@ -79,7 +79,7 @@ def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
         waiting = waiting if status.phase in TERMINAL else status  # a finished job no longer says what it waited for
         if "DeadlineExceeded" in reasons:  # the copy's own deadline is --timeout
             hints = (*next_steps(manifest, waiting, datetime.now(UTC)), "raise --timeout if it only needs more time")
-            return Outcome(failure=_timeout_message(waiting, timeout), subject=_subject(waiting), hints=hints), status
+            return Outcome(failure=_timed_out(waiting, timeout), subject=_subject(waiting), hints=hints), status
         if (line := f"{status.phase}: {_message(status)}".removesuffix(": ")) != last_line:
             typer.echo(printable(last_line := line), err=True)
         if status.phase == "Succeeded":
@@ -94,17 +94,17 @@ def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
         manifest = job.poll() or manifest
 
 
-def _failure(name: str, status: JobStatus, *, waited: float, timeout: float) -> SpecError | str:
+def _failure(name: str, status: JobStatus, *, waited: float, timeout: float) -> SpecProblem | None:
     if status.phase in TERMINAL:
-        return status.message or "the job has failed"
+        return SpecProblem("", status.message or "the job has failed")
     for condition in status.conditions:
         if f'"{names.run_claim(name)}" not found' in condition.message:  # it may only just have been created
             continue
         if condition.reason in _BLOCKED and re.search(_BLOCKED[condition.reason], condition.message):
-            return f"{condition.type}: {condition.reason}: {condition.message}"
+            return SpecProblem("", f"{condition.type}: {condition.reason}: {condition.message}")
     if status.observed_generation in (None, -1) and waited > min(timeout, _OPERATOR_SECONDS):
-        return SpecError("cluster", f"no operator has picked up the job in {waited:.0f} s")
-    return _timeout_message(status, timeout) if waited > timeout else ""
+        return SpecProblem("cluster", f"no operator has picked up the job in {waited:.0f} s")
+    return _timed_out(status, timeout) if waited > timeout else None
 
 
 def _subject(status: JobStatus) -> str:
@@ -117,8 +117,8 @@ def _subject(status: JobStatus) -> str:
     return names.ROLLOUT if waits_for_servers else ""
 
 
-def _timeout_message(status: JobStatus, timeout: float) -> str:
-    return f"not finished within --timeout {timeout:g}: {_message(status) or status.phase}"
+def _timed_out(status: JobStatus, timeout: float) -> SpecProblem:
+    return SpecProblem("", f"not finished within --timeout {timeout:g}: {_message(status) or status.phase}")
 
 
 def _message(status: JobStatus) -> str:

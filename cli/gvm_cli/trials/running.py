@@ -12,7 +12,7 @@ import typer
 
 from gvm_api import names
 from gvm_api.base import Contract
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import TRIAL, Trial, read_findings
@@ -41,7 +41,7 @@ class Outcome:
 
     log: str = ""
     """The output of the learner's first node."""
-    failure: SpecError | str = ""
+    failure: SpecProblem | None = None
     """Why it did not succeed."""
     subject: str = ""
     """What has failed, if that is known: a process or its role, or "volume"."""
@@ -57,8 +57,8 @@ class Outcome:
 
 def finding_of[Finding: Contract](outcome: Outcome, kind: type[Finding], description: str) -> Finding:
     """The one finding of a trial. Without it, say why it is missing, naming it by `description`, and exit."""
-    if outcome.is_invalid:
-        raise InvalidJobError([printable(str(outcome.failure))])
+    if outcome.failure and outcome.is_invalid:
+        raise InvalidJobError([outcome.failure])
     with exit_on_problems():
         findings = read_findings(outcome.log, kind)
     if not findings:
@@ -106,7 +106,7 @@ def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
     except OSError as error:
         reason = f"{beside.parent} cannot be written ({error.strerror})"
         return Outcome(
-            failure=SpecError("--run-dir", reason, "choose another directory"), subject="volume", is_invalid=True
+            failure=SpecProblem("--run-dir", reason, "choose another directory"), subject="volume", is_invalid=True
         )
     run_dir = parent / run_dir.name  # relative, as the user knows it
 
@@ -114,7 +114,7 @@ def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
         shutil.rmtree(run_dir, ignore_errors=True)
 
     display = Display(console=new_console(stderr=True), run_dir=run_dir, spec=job.spec)
-    failure: SpecError | str = ""
+    failure: SpecProblem | None = None
     subject, is_invalid = "", False
     try:
         local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show, most_restarts=0)
@@ -124,9 +124,11 @@ def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
     except InvalidJobError as error:
         failure, is_invalid = error.errors[0], True
     except RunFailedError as error:
-        failure, subject = str(error).splitlines()[0], error.subject
+        failure, subject = SpecProblem("", str(error).splitlines()[0]), error.subject
         if subject == "deadline":
-            failure = f"the job ran longer than --timeout ({job.spec.run_policy.active_deadline_seconds})"
+            failure = SpecProblem(
+                "", f"the job ran longer than --timeout ({job.spec.run_policy.active_deadline_seconds})"
+            )
     except KeyboardInterrupt, SystemExit:
         tidy()
         raise

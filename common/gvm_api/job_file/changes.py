@@ -9,7 +9,7 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.copies import is_argument, is_hidden, may_be_same, public
 from gvm_api.keys import HIDDEN
 from gvm_api.load import InvalidJobError, one_line
@@ -104,7 +104,7 @@ def refuse_hidden(spec: JobSpec) -> None:
     """Raise InvalidJobError for the job of a report, a checkpoint or a mirror, until what it hides is put back."""
     fault, fix = f"has {HIDDEN} in place of a value", "take the value from the original job, and write or --set it"
     if fields := [field for field, _, value in settings(spec) if is_hidden(value)]:
-        raise InvalidJobError([SpecError(f"spec.{field}", fault, fix) for field in fields])
+        raise InvalidJobError([SpecProblem(f"spec.{field}", fault, fix) for field in fields])
 
 
 def _children(value: Any) -> dict[str, Any] | None:

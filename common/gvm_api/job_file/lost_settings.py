@@ -15,7 +15,7 @@ OF_THE_OPERATOR = (
 """The operator acts on these fields, and cannot read the run's record."""
 
 
-def lost_settings(job: GVMTrainingJob, record: GVMTrainingJob) -> list[str]:
+def lost_settings(job: GVMTrainingJob, record: GVMTrainingJob) -> list[SpecProblem]:
     """A warning for each recorded value that is not in effect, although the job of the pods leaves its field unset."""
     resolved = resolve(job, record)
     lost = kept_settings(as_learner_continues(job, record), resolved)

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from pydantic import BaseModel
 
 from gvm_api import limits, yaml_format
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import GVMTrainingJob, JobSpec
 
 _KEY = r"(?:\\\.|[^.\[\]\s])+"
@@ -26,18 +27,23 @@ _SECOND_CHANGE = re.compile(rf",\s*((?:{_SECTIONS})(?:\.[^\s,=]+)?=[^,]*)")
 _ESCAPE = re.compile(r"\\n(?!(abla|e[gq]?|ewline|mid|ot(in)?|u)\b)|\\t(?![a-z])")  # but not LaTeX's \neq or \text
 
 
-def override_warnings(overrides: Sequence[str]) -> Iterator[str]:
+def override_warnings(overrides: Sequence[str]) -> Iterator[SpecProblem]:
     """Warn about values that are taken literally, but look like Helm's list of changes or like an escape."""
     for override in overrides:
         path, _, text = override.partition("=")
         if second := _SECOND_CHANGE.search(text):
-            yield f"--set {path}: {second[1]!r} is part of this value; give each change a --set of its own"
+            yield SpecProblem(
+                f"--set {path}", f"{second[1]!r} is part of this value; give each change a --set of its own"
+            )
         if text == "None":
-            yield f"--set {path}: None is taken as text; write null to unset the field"
+            yield SpecProblem(f"--set {path}", "None is taken as text; write null to unset the field")
         if escape := next(filter(None, map(_ESCAPE.search, _texts(path, text))), None):
             yield (
-                f"--set {path}: {escape[0]} stays a backslash and a letter; for the character itself, write "
-                f"[\"{escape[0]}\"] in a list, or $'{escape[0]}' in the shell for a text field"
+                SpecProblem(
+                    f"--set {path}",
+                    f"{escape[0]} stays a backslash and a letter; for the character itself, write "
+                    f"[\"{escape[0]}\"] in a list, or $'{escape[0]}' in the shell for a text field",
+                )
             )
 
 
@@ -48,7 +54,9 @@ def _texts(path: str, text: str) -> list[str]:
     return re.split(r'"(?:\\.|[^"\\])*"', text) if text.startswith(("[", "{")) else [text]
 
 
-def with_larger_micro_batch(manifest: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[str, Any], list[str]]:
+def with_larger_micro_batch(
+    manifest: dict[str, Any], overrides: Sequence[str]
+) -> tuple[dict[str, Any], list[SpecProblem]]:
     """The manifest with a micro-batch that holds the sequences that `--set` has lengthened, and a warning about that.
 
     `gvm init` sizes the micro-batch for the machine, so a script that changes the lengths cannot know it.
@@ -63,7 +71,9 @@ def with_larger_micro_batch(manifest: dict[str, Any], overrides: Sequence[str]) 
             return manifest, []
     except KeyError, TypeError:  # validation knows the defaults, and names wrong values
         return manifest, []
-    warning = f"--set: learner.microBatchTokens is raised to {longest}, the longest sequence, which takes more memory"
+    warning = SpecProblem(
+        "--set", f"learner.microBatchTokens is raised to {longest}, the longest sequence, which takes more memory"
+    )
     return apply_overrides(manifest, [f"learner.microBatchTokens={longest}"]), [warning]
 
 

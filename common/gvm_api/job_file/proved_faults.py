@@ -5,6 +5,7 @@ They are not rules of the spec, because a run that has started with one must be 
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 
 from gvm_api.errors import SpecProblem
 from gvm_api.job_file.reward_use import ignored_parts
@@ -27,7 +28,7 @@ def proved_faults(spec: JobSpec, *, trains: bool = True) -> Iterator[SpecProblem
     yield from _ruinous_rates(spec)
     yield from _rope_of_servers(spec)
     if error := ignored_parts(spec):
-        yield SpecProblem(*error.problem.parts, is_proved=True)
+        yield replace(error.problem, is_proved=True)
 
 
 def learning_rates(spec: JobSpec) -> dict[str, float]:

@@ -42,7 +42,7 @@ def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
     return _resized(spec, max_prompts, size)
 
 
-def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
+def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[SpecProblem]:
     """A warning if the data is too small for the batch. A new run is refused if its default rate needs that batch."""
     small = fitted(spec, max_prompts)
     if _keeps_batch(spec, small):
@@ -69,7 +69,7 @@ def smaller_settings(spec: JobSpec, max_prompts: int) -> str:
     return f"set {' and '.join(settings)}, {_batch_change(spec, small)}"
 
 
-def idle_updates(spec: JobSpec) -> Iterator[str]:
+def idle_updates(spec: JobSpec) -> Iterator[SpecProblem]:
     """A warning if an iteration samples fewer prompts than it has updates."""
     algorithm, num_groups = spec.algorithm, _num_groups(spec)
     if num_groups < algorithm.updates_per_iteration and not spec.replays:

@@ -16,7 +16,7 @@ _TIGHT_CLIP = 0.1
 """Recipes for TRL have a `max_grad_norm` of at least this."""
 
 
-def training_warnings(spec: JobSpec) -> list[str]:
+def training_warnings(spec: JobSpec) -> list[SpecProblem]:
     """The warnings that follow from the job alone, so that `gvm validate` and the operator give the same ones."""
     checks = (
         _groups_of_one,
@@ -31,7 +31,7 @@ def training_warnings(spec: JobSpec) -> list[str]:
     return [warning for check in checks for warning in check(spec)]
 
 
-def _extreme_rates(spec: JobSpec) -> Iterator[str]:
+def _extreme_rates(spec: JobSpec) -> Iterator[SpecProblem]:
     rate, fix = spec.learner.learning_rate, "remove it to get the default"
     if is_rate_too_low(spec):
         trained = "all weights" if spec.model.lora is None else "an adapter (model.lora)"
@@ -41,7 +41,7 @@ def _extreme_rates(spec: JobSpec) -> Iterator[str]:
             yield SpecProblem(field, f"{value:g} would destroy most models in a few steps", fix)
 
 
-def _long_warmup(spec: JobSpec) -> Iterator[str]:
+def _long_warmup(spec: JobSpec) -> Iterator[SpecProblem]:
     warmup, num_steps = spec.learner.warmup_steps, spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration
     if warmup > num_steps > 0 and is_stated(spec, "learner.warmupSteps"):
         yield SpecProblem(
@@ -51,7 +51,7 @@ def _long_warmup(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _groups_of_one(spec: JobSpec) -> Iterator[str]:
+def _groups_of_one(spec: JobSpec) -> Iterator[SpecProblem]:
     comparing = {part.name for part in spec.reward.resolved_parts if part.scope == "group"}
     for at, data in enumerate(spec.evaluation.datasets):
         asked = spec.reward.parts_for(data, spec.dataset)
@@ -63,7 +63,7 @@ def _groups_of_one(spec: JobSpec) -> Iterator[str]:
             )
 
 
-def _tight_clip(spec: JobSpec) -> Iterator[str]:
+def _tight_clip(spec: JobSpec) -> Iterator[SpecProblem]:
     """A limit that was meant for a loss that averages over the whole response limit."""
     allocation, limit = spec.allocation, spec.learner.max_grad_norm
     if not allocation.selects and spec.algorithm.weighting != "token_mean":
@@ -80,7 +80,7 @@ def _tight_clip(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
+def _unpriced_teacher(spec: JobSpec) -> Iterator[SpecProblem]:
     teacher = spec.algorithm.teacher
     if teacher is not None and teacher.url is not None and teacher.size_ratio is None:
         yield SpecProblem(
@@ -90,7 +90,7 @@ def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _server_length(spec: JobSpec) -> Iterator[str]:
+def _server_length(spec: JobSpec) -> Iterator[SpecProblem]:
     limit, longest_prompt = spec.rollout.engine_args.get("max-model-len"), spec.dataset.max_prompt_tokens
     if str(limit).isdecimal() and int(str(limit)) <= longest_prompt:
         yield SpecProblem(
@@ -100,7 +100,7 @@ def _server_length(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _uncorrected_cache(spec: JobSpec) -> Iterator[str]:
+def _uncorrected_cache(spec: JobSpec) -> Iterator[SpecProblem]:
     args, algorithm = spec.rollout.engine_args, spec.algorithm
     ratio_corrects = algorithm.name != "raft" and algorithm.old_logprobs == "rollout"
     if str(args.get("kv-cache-dtype")).startswith("fp8") and not (ratio_corrects or algorithm.importance_cap):

@@ -27,7 +27,7 @@ class _UnusedFields(NamedTuple):
     """Empty: remove the fields."""
 
 
-def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
+def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[SpecProblem]:
     """One warning for each group of fields that have no effect for the same reason.
 
     Args:
@@ -35,7 +35,7 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
         written: the same as the user wrote it. If all defaults are written out, only other values count as set.
     """
     unreported = set(_set_paths(spec, written, has_defaults=is_filled_in(written)))
-    warnings: list[str] = []
+    warnings: list[SpecProblem] = []
     for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
         paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]
         unreported -= {pending for pending in unreported for path in paths if f"{pending}.".startswith(f"{path}.")}

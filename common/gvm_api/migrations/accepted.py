@@ -27,7 +27,7 @@ def converted(manifest: Manifest, fields: tuple[str, ...], started: GVMTrainingJ
     Raises:
         InvalidJobError: it has other such fields.
     """
-    if refusals := [error for error in _outdated(manifest.get("spec")) if error.field not in fields]:
+    if refusals := [error.problem for error in _outdated(manifest.get("spec")) if error.field not in fields]:
         raise InvalidJobError(refusals)
     return continuing(manifest, started)
 

@@ -29,9 +29,9 @@ def _as_it_was_meant(manifest: dict[str, Any], started: GVMTrainingJob | None) -
     return manifest
 
 
-def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> list[str]:
+def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> list[SpecProblem]:
     """A warning for each retired field or value in the job with which a run began, with what takes its place."""
-    spec, warnings = copy.deepcopy(_as_it_was_meant(manifest, started).get("spec", {})), list[str]()
+    spec, warnings = copy.deepcopy(_as_it_was_meant(manifest, started).get("spec", {})), list[SpecProblem]()
     converted = without_retired(spec)  # a later row may replace what an earlier one has set
     for row in table.RETIRED:
         if row.matters_in(spec):
@@ -45,7 +45,7 @@ def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> lis
     return [*warnings, *limitations(manifest)]
 
 
-def limitations(manifest: dict[str, Any]) -> Iterator[str]:
+def limitations(manifest: dict[str, Any]) -> Iterator[SpecProblem]:
     """A warning for each value that is lowered or replaced, because only an earlier release could run with it."""
     for error in (*staleness.refusals(manifest.get("spec")), *first_release.refusals(manifest.get("spec"))):
         limited = found_at(upgraded_manifest(manifest), error.field)

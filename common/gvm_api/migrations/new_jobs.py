@@ -12,7 +12,7 @@ def refusals(spec: Any) -> list[SpecError]:
     return [row.refusal(spec) for row in table.RETIRED if row.matters_in(spec)] + staleness.refusals(spec)
 
 
-def leftovers(spec: Any) -> list[str]:
+def leftovers(spec: Any) -> list[SpecProblem]:
     """A warning for each retired field that is harmless."""
     rows = (row for row in table.RETIRED if row.value_in(spec) is not None and not row.matters_in(spec))
     return [SpecProblem(f"spec.{row.path}", "is retired, and has no effect", "remove it") for row in rows]

@@ -11,7 +11,7 @@ from typing import Any
 
 from gvm_api import env, names
 from gvm_api.base import Manifest
-from gvm_api.errors import InvalidJobError, SpecError
+from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
 from gvm_api.job_models import JobModel
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
@@ -44,7 +44,7 @@ def refuse_own_model(job: GVMTrainingJob) -> None:
     for field, model in models_of(job).items():
         if model.job == job.metadata.name:
             fix = "give this job another name, or train the run further with gvm resume"
-            raise InvalidJobError([SpecError(field, f"{model.uri!r} is the model of this job itself", fix)])
+            raise InvalidJobError([SpecProblem(field, f"{model.uri!r} is the model of this job itself", fix)])
 
 
 def with_copies(job: GVMTrainingJob, *, run: str = "") -> GVMTrainingJob:

@@ -202,7 +202,7 @@ def without_nodes(spec: Manifest, nodes: Sequence[str]) -> Manifest:
     return {**spec, "affinity": {**affinity, "nodeAffinity": node_affinity}}
 
 
-def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN) -> Iterator[str]:
+def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN) -> Iterator[SpecProblem]:
     """A warning for each group of several pods with GPUs that claims tie to one node."""
     spec, claims, tied = job.spec, single_node_claims(job, modes), followers(job, modes)
     groups = [(names.LEARNER, names.ROLLOUT)] if names.ROLLOUT in tied else [(names.LEARNER,), (names.ROLLOUT,)]

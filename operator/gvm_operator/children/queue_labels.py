@@ -33,7 +33,7 @@ def time_limit(manifest: Manifest) -> int | None:
     return int(text) if re.fullmatch("[0-9]{1,63}", text) and 1 <= int(text) <= _MAX_SECONDS else None
 
 
-def warnings(job: Manifest) -> Iterator[str]:
+def warnings(job: Manifest) -> Iterator[SpecProblem]:
     """A warning for each of Kueue's labels and annotations that has no effect on a job."""
     text = label_of(job, TIME_LIMIT_LABEL)
     if text and time_limit(job) is None:

@@ -76,7 +76,7 @@ def requests(pod_sets: Sequence[Manifest]) -> dict[str, Manifest]:
     return by_role
 
 
-def warnings(pod_sets: Sequence[Manifest]) -> Iterator[str]:
+def warnings(pod_sets: Sequence[Manifest]) -> Iterator[SpecProblem]:
     """A warning for each annotation that will not have its effect. Raises like `requests`."""
     by_role = requests(pod_sets)
     for pod_set in pod_sets:
@@ -91,7 +91,7 @@ def warnings(pod_sets: Sequence[Manifest]) -> Iterator[str]:
     yield from _misspelt_annotations(pod_sets)
 
 
-def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
+def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[SpecProblem]:
     """A warning for each annotation that begins like one of Kueue's, and is very close to one."""
     for pod_set in pod_sets:
         for key in _annotations(pod_set["template"]):

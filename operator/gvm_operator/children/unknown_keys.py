@@ -78,7 +78,7 @@ def refuse_unknown_keys(job: GVMTrainingJob) -> None:
     """Raise InvalidJobError if the job has unknown keys in its metadata or its spec."""
     in_metadata = _search(job.metadata.model_extra, "V1ObjectMeta", ("metadata",))
     if keys := [*in_metadata, *unknown_keys(job)]:
-        raise InvalidJobError([key.error for key in keys])
+        raise InvalidJobError([key.error.problem for key in keys])
 
 
 def _search(value: Any, model: str, location: Location) -> Iterator[UnknownKey]:

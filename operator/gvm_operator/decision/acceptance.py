@@ -7,11 +7,11 @@ than the rules.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from gvm_api import names
-from gvm_api.errors import SpecError, SpecProblem, refusals
+from gvm_api.errors import SpecError, SpecProblem, joined, refusals
 from gvm_api.job_file import changes, resolution
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
@@ -48,7 +48,7 @@ class Acceptance:
     """The job that is to run. None if nothing can run."""
     reason: str = "Accepted"
     message: str = VALID
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[SpecProblem, ...] = ()
     """What the message of an accepted job mentions."""
     lost_fields: tuple[str, ...] = ()
     """With the reason LostFields: their paths."""
@@ -71,7 +71,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         if started is not None:  # the user must still be able to stop it
             spec = started.spec.model_copy(update={"suspend": _is_suspended(manifest["spec"])})
             started = started.model_copy(update={"spec": spec})
-        return Acceptance(job=started, reason=INVALID_SPEC, message=one_line("; ".join(error.problems), 1000))
+        return Acceptance(job=started, reason=INVALID_SPEC, message=one_line(joined(error.errors), 1000))
     wanted = model_copy.with_copies(wanted)
     if refused := unknown_keys(wanted):
         if started is not None:
@@ -79,9 +79,9 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         message = one_line("; ".join(str(key.error) for key in refused), 1000)
         return Acceptance(job=started, reason=INVALID_SPEC, message=message)
     if started is None and not observed.status.start_time and (dropped := _dropped_in_lists(manifest)):
-        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(dropped), 1000))
+        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line(joined(dropped), 1000))
     if not _may_have_a_run(observed, wanted) and (faults := refusals(proved_faults(wanted.spec))):
-        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(faults), 1000))
+        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line(joined(faults), 1000))
     if started is None:
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
     elif wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
@@ -141,7 +141,7 @@ def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults
     return with_warnings(acceptance, list(warnings))
 
 
-def with_warnings(acceptance: Acceptance, warnings: Sequence[str]) -> Acceptance:
+def with_warnings(acceptance: Acceptance, warnings: Sequence[SpecProblem]) -> Acceptance:
     """Put more warnings first in the message of a job that is accepted."""
     if acceptance.job is None or acceptance.reason != "Accepted" or not warnings:
         return acceptance
@@ -158,13 +158,13 @@ def _may_have_a_run(observed: Observed, job: GVMTrainingJob) -> bool:
     return any((observed.status.start_time, *children, storage.existing_claim, storage.volume, storage.mirror))
 
 
-def _dropped_in_lists(manifest: Manifest) -> list[str]:
+def _dropped_in_lists(manifest: Manifest) -> list[SpecProblem]:
     """Dropped keys such as reward.parts[0].url. Before the start, nothing else shows that a rollback has lost one.
 
     Other dropped keys only get a warning, because a stored job may have them and must still run.
     """
     keys = [key for key in dropped_keys.dropped_keys(manifest) if key.location[0] == "spec"]
-    return [dropped_keys.describe(key) for key in keys if any(isinstance(step, int) for step in key.location)]
+    return [dropped_keys.problem(key) for key in keys if any(isinstance(step, int) for step in key.location)]
 
 
 def _is_suspended(spec: Manifest) -> bool:
@@ -174,15 +174,18 @@ def _is_suspended(spec: Manifest) -> bool:
 def _accept_with_warnings(
     observed: Observed, job: GVMTrainingJob, manifest: Manifest, *, written: GVMTrainingJob
 ) -> Acceptance:
-    warnings = [f"{text}, unless its learner is still of an earlier release" for text in successions(manifest, job)]
-    warnings += [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
+    warnings = [
+        replace(each, reason=f"{each.reason}, unless its learner is still of an earlier release")
+        for each in successions(manifest, job)
+    ]
+    warnings += [dropped_keys.problem(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += _kept_warnings(written, job)
     warnings += kept_claim.unapplied_settings(observed, job)
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))
     return _accepted(job, [*proved_faults(job.spec), *warnings, *training_warnings(job.spec)])
 
 
-def _kept_warnings(written: GVMTrainingJob, job: GVMTrainingJob) -> Iterator[str]:
+def _kept_warnings(written: GVMTrainingJob, job: GVMTrainingJob) -> Iterator[SpecProblem]:
     """Whoever removes a field may expect its fixed default. Derived ones also differ after an upgrade."""
     for change in resolution.kept_settings(written, job):
         path = change.field.removeprefix("spec.")
@@ -190,8 +193,8 @@ def _kept_warnings(written: GVMTrainingJob, job: GVMTrainingJob) -> Iterator[str
             yield SpecProblem(change.field, f"is unset, so it keeps the run's value ({change.values})")
 
 
-def _accepted(job: GVMTrainingJob, warnings: list[str]) -> Acceptance:
-    text = ". ".join(warnings).replace("?. ", "? ")  # a warning may end with "did you mean ...?"
+def _accepted(job: GVMTrainingJob, warnings: list[SpecProblem]) -> Acceptance:
+    text = ". ".join(map(str, warnings)).replace("?. ", "? ")  # a warning may end with "did you mean ...?"
     message = one_line(f"{VALID}, but {text}", _MAX_WARNINGS_LENGTH) if warnings else VALID
     return Acceptance(job=job, message=message, warnings=tuple(warnings))
 

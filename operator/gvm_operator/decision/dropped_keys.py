@@ -11,6 +11,7 @@ from pydantic import BaseModel
 
 from gvm_api import limits
 from gvm_api.base import section_of
+from gvm_api.errors import SpecProblem
 from gvm_api.load import suggestion
 from gvm_api.migrations.table import RETIRED
 from gvm_api.spec import GVMTrainingJob
@@ -40,9 +41,9 @@ def dropped_keys(job: Manifest) -> list[UnknownKey]:
     return list(islice(chain(in_models, in_metadata), _MAX_KEYS))
 
 
-def describe(key: UnknownKey) -> str:
-    """The words for a dropped key. Whether it is misspelt or of a later release cannot be known."""
-    return f"{key.field}: unknown field, which the API server has dropped; {key.fix}"
+def problem(key: UnknownKey) -> SpecProblem:
+    """The problem of a dropped key. Whether it is misspelt or of a later release cannot be known."""
+    return SpecProblem(key.field, "unknown field, which the API server has dropped", key.fix)
 
 
 def unknown_locations(

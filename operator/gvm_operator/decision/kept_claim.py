@@ -21,7 +21,7 @@ def access_modes(observed: Observed, job: GVMTrainingJob) -> list[str]:
     return [mode for mode in modes if mode in ("ReadWriteOnce", "ReadWriteMany")]
 
 
-def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]:
+def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[SpecProblem]:
     """A warning for each field of `storage` that the claim does not follow."""
     from kubernetes.utils import parse_quantity  # slow to import, and most commands do not need it
 
@@ -30,7 +30,9 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
         return
     storage, spec, name = job.spec.storage, claim.get("spec", {}), claim["metadata"]["name"]
 
-    def warning(field: str, wanted: str, actual: str, fix: str = "for a new claim, give the job another name") -> str:
+    def warning(
+        field: str, wanted: str, actual: str, fix: str = "for a new claim, give the job another name"
+    ) -> SpecProblem:
         return SpecProblem(f"spec.storage.{field}", f"{wanted} was not applied, because claim {name} has {actual}", fix)
 
     size = spec.get("resources", {}).get("requests", {}).get("storage", storage.size)
@@ -41,7 +43,7 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
         yield warning("storageClassName", storage.storage_class_name, spec.get("storageClassName") or "none")
 
 
-def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator[str]:
+def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator[SpecProblem]:
     """The stored job is compared, because `job` keeps the modes with which it started."""
     stored = (observed.job["spec"].get("storage") or {}).get("accessModes") or ()
     name = placement.claim_in(placement.run_volume(job))

@@ -235,13 +235,15 @@ def test_answers_that_no_response_equals_need_a_reward(answer):
     assert "give --reward module:function or the URL of a service" in result.stderr
     assert not Path("job.yaml").exists()
     if isinstance(answer, str):
-        assert "a correct response may differ from the answer" in str(warnings(new_job(rows, "--reward=exact")[0]))
+        assert "a correct response may differ from the answer" in " ".join(
+            map(str, warnings(new_job(rows, "--reward=exact")[0]))
+        )
 
 
 def test_a_few_programs_among_mathematics_get_a_warning():
     spec, _ = new_job(asked("", [*NUMBERS, *['{"inputs": [], "outputs": []}'] * 2]))
     assert spec.reward.type == "math"
-    assert "may differ from the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in warnings(spec)[0]
+    assert "may differ from the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in str(warnings(spec)[0])
 
 
 @pytest.mark.parametrize(
@@ -255,7 +257,7 @@ def test_a_few_programs_among_mathematics_get_a_warning():
 def test_validate_warns_of_prompts_that_mismatch_answers(rows, says):
     spec, _ = new_job(rows)
     (warning,) = task_warnings(task_of(spec), spec.reward.resolved_parts)
-    assert says in warning
+    assert says in str(warning)
 
 
 @pytest.mark.parametrize(
@@ -288,7 +290,7 @@ def test_a_reward_that_pays_copies_is_neither_chosen_nor_offered(rows, reward, s
     result = init(rows)
     assert (result.exit_code, says in result.stderr, Path("job.yaml").exists()) == (2, True, False), result.output
     assert f"--reward {reward}" not in result.stderr
-    assert says in warnings(new_job(rows, f"--reward={reward}")[0])[0]
+    assert says in str(warnings(new_job(rows, f"--reward={reward}")[0])[0])
 
 
 @pytest.mark.parametrize(
@@ -361,7 +363,7 @@ def test_a_rare_conflict_between_answers_gets_no_warning():
 
 def test_booleans_need_a_prompt_that_offers_them():
     spec, _ = new_job(simple("Is # even? Answer yes or no.", [True, False] * 6), "--reward=exact")
-    assert "the prompt does not offer in 12 of 12 rows" in warnings(spec)[0]
+    assert "the prompt does not offer in 12 of 12 rows" in str(warnings(spec)[0])
 
 
 def test_alternatives_are_no_labels():
@@ -382,7 +384,7 @@ def test_the_instruction_reaches_rows_that_have_a_system_message():
     assert spec.dataset.system_prompt is None
     assert task_of(spec).rows[0].messages[-1]["content"].endswith("0?  Reply with the answer, and nothing else.")
     (warning,) = task_warnings(Task(task_of(spec).problems, "Be brief."), spec.reward.resolved_parts)
-    assert "spec.dataset.systemPrompt: does not reach the model in 12 of 12 rows" in warning
+    assert "spec.dataset.systemPrompt: does not reach the model in 12 of 12 rows" in str(warning)
 
 
 def test_the_model_is_asked_for_the_text_of_a_choice_if_the_answers_are_texts():
@@ -398,7 +400,7 @@ def test_a_column_with_one_text_is_not_taken_for_the_questions():
     assert "messages may be part of the question" in init(rows).stderr
     assert new_job(rows, "--prompt-field=messages")[0].dataset.prompt_template == "{prompt}"
     (warning,) = warnings(new_job(rows, "--force", "--prompt-template={prompt}")[0])
-    assert "row 2 has the prompt of row 1 but another answer, as 11 of 12 rows do" in warning
+    assert "row 2 has the prompt of row 1 but another answer, as 11 of 12 rows do" in str(warning)
     result = init([{"prompt": "Solve it.", "id": at, "label": each} for at, each in enumerate(CITIES)], "--force")
     assert (result.exit_code, "have the same prompt and different answers" in result.stderr) == (2, True), result.output
 

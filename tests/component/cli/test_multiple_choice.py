@@ -154,7 +154,7 @@ def test_answers_that_the_prompt_does_not_offer_are_counted_in_any_job(template,
     dataset = {"path": "rows.jsonl", "promptField": "question", "answerField": "label"}
     dataset["promptTemplate"] = "{prompt}\n" + template
     spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": dataset, "reward": reward})
-    warnings = " ".join(task_warnings(Task(read_problems(spec).training[0]), spec.reward.resolved_parts))
+    warnings = " ".join(map(str, task_warnings(Task(read_problems(spec).training[0]), spec.reward.resolved_parts)))
     assert sum(map(int, re.findall(r"offers? in (\d+) of 12 rows", warnings))) == num_rows
 
 

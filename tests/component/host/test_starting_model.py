@@ -12,9 +12,10 @@ from peft import AutoPeftModelForCausalLM, LoraConfig, PeftModel
 from safetensors.torch import load_file, save_file
 from transformers import AutoModelForCausalLM
 
+from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, ModelSpec
-from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.findings import Note, Request
 from gvm_checks.dry_run.weights import try_weights
 from gvm_checks.job_checks import check_job
 from gvm_host import adapter_fields
@@ -51,8 +52,10 @@ def validate(folder: Path, *, pins: RunPins = NEW_RUN, **rollout: object) -> str
     found = []
     resumes = pins != NEW_RUN
     try_weights(Request(spec=job.spec, runs_here=resumes, has_code=True, calls_services=False), found.append)
-    said = ["refused: " * (each.kind == "problem") + each.text for each in found if each.kind != "step"]
-    return " ".join(said + [text for text in warnings if text.startswith(("spec.model", "spec.rollout.engineArgs"))])
+    said = ["refused: " * isinstance(each, SpecError) + str(each) for each in found if not isinstance(each, Note)]
+    return " ".join(
+        said + [text for text in map(str, warnings) if text.startswith(("spec.model", "spec.rollout.engineArgs"))]
+    )
 
 
 def assert_starts_as_in_peft(folder: Path) -> None:
@@ -83,7 +86,7 @@ def test_the_alpha_of_a_job_is_compared_with_that_in_the_file(tmp_path: Path, pl
     model = {"path": str(copy(plain, tmp_path, use_rslora=True, lora_alpha=3)), "lora": {"alpha": alpha}}
     spec, found = JobSpec.model_validate({"model": model, "dataset": {"path": "org/data"}}), []
     try_weights(Request(spec=spec, runs_here=False, has_code=True, calls_services=False), found.append)
-    assert [each.text.field for each in found if each.kind != "step"] == fields
+    assert [each.field for each in found if not isinstance(each, Note)] == fields
 
 
 @pytest.mark.parametrize(

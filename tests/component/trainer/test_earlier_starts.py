@@ -66,7 +66,7 @@ def test_the_checkpoints_of_each_release_show_what_it_fixed(
 
 def test_the_mirror_decides_on_an_empty_volume(tmp_path: Path, adapter: Path, earlier: RunDirectory) -> None:
     job = job_of(adapter, mirror={"url": (mirror := tmp_path / "mirror").as_uri()})
-    assert any("lora_alpha: 0" in warning for warning in check_job(job, runs_here=True, static=True))
+    assert any("lora_alpha: 0" in str(warning) for warning in check_job(job, runs_here=True, static=True))
     assert pins(job, tmp_path) == NEW_RUN
 
     shutil.copytree(earlier.path, mirror, dirs_exist_ok=True)

@@ -106,7 +106,7 @@ def test_all_turns_are_learned_unless_they_are_switched_off():
         "u:q<turn>\na:1<turn>\nu:q!<turn>\na:⟦2<turn>⟧",
         'a:Hi<turn>\nu:q!<turn>\na:⟦So[f {"x": 1}]<turn>⟧\nt:1<turn>\na:⟦7<turn>⟧',
     ]
-    without_schema, switched_off, repeated = examples.warnings
+    without_schema, switched_off, repeated = map(str, examples.warnings)
     assert "a tool that the prompt does not name (sft.jsonl: row 3)" in without_schema
     assert "weight: 0 or loss: false leaves no turn to learn (sft.jsonl: row 4)" in switched_off
     assert "two messages of the assistant follow each other (sft.jsonl: row 5)" in repeated
@@ -129,7 +129,7 @@ def test_a_response_that_the_template_would_begin_differently_is_named():
     calling = [Q, said("assistant", "", tool_calls=[CALL], weight=0), said("tool", "1"), A]
     examples = examples_of([[Q, A], calling], {}, template)
     assert spelled(examples) == ["u:q<turn>\nb:⟦7<turn>⟧"]
-    appended, left_out = sorted(examples.warnings)
+    appended, left_out = sorted(map(str, examples.warnings))
     assert "appended to the prompt as plain text, because the chat template does not write" in appended
     assert "left out because the chat template does not write the response after its own prompt" in left_out
 
@@ -138,7 +138,7 @@ def test_a_question_about_an_image_is_left_out_and_the_advice_is_allowed():
     rows = [{"prompt": prompt, "response": "7", "images": ["1.jpg"]} for prompt in ("q", "<image>q")]
     examples = examples_of(rows, {}, chat())
     assert spelled(examples) == ["u:q<turn>\na:⟦7<turn>⟧"]
-    unseen, left_out = examples.warnings
+    unseen, left_out = map(str, examples.warnings)
     assert unseen.endswith('sft does not work with images, so remove rows that need them, and set imageField: ""')
     assert "left out because <image> refers to the column 'images'" in left_out
     examples = examples_of(rows, {"spec/sft/dataset/imageField": ""}, chat())
@@ -173,7 +173,7 @@ def test_the_last_turn_alone_stays_and_the_advice_learns_the_rest():
     rows = [{"messages": [Q, said("assistant", "1"), Q, A | {"reasoning": "r"}]}, {"messages": [Q, A, Q]}]
     examples = examples_of(rows, LAST_TURN, chat())
     assert spelled(examples) == ["u:q<turn>\na:1<turn>\nu:q<turn>\na:⟦7<turn>⟧"]
-    ends_with_user, reasoning = examples.warnings
+    ends_with_user, reasoning = map(str, examples.warnings)
     assert "does not end with the assistant (sft.jsonl: row 2)" in ends_with_user
     assert "reasoning that is not learned" in reasoning
     examples = examples_of(rows, LAST_TURN | follow(ends_with_user), chat())
@@ -212,7 +212,7 @@ def test_a_refusal_names_the_setting_that_ends_it(row, changes, fix):
 def test_columns_that_the_model_would_not_see_are_named_with_the_setting_that_shows_them():
     empty = {"prompt": "q", "response": "7", "input": "", "system": None, "history": [], "thought": ""}
     rows = [empty, empty | {"input": "1 and 2", "system": "s", "history": [["a", "b"]], "thought": "r"}]
-    warnings = examples_of(rows, {}, WHOLE).warnings
+    warnings = list(map(str, examples_of(rows, {}, WHOLE).warnings))
     assert [re.search("column '(.*)'", warning)[1] for warning in warnings] == ["thought", "input", "system", "history"]
     examples = examples_of(rows, follow(warnings[0]) | follow(warnings[1]), WHOLE)
     assert spelled(examples) == [
@@ -254,8 +254,8 @@ def test_a_response_that_does_not_fit_the_prompt_is_left_out_and_the_advice_ends
 )
 def test_a_faulty_row_is_named(row, changes, warning):
     (text,) = examples_of([[Q, A], row], changes, chat()).warnings
-    assert warning in text
-    assert "row 2" in text
+    assert warning in str(text)
+    assert "row 2" in str(text)
 
 
 def loaded(rows, changes=None, template=None):
@@ -326,6 +326,6 @@ def test_an_end_token_that_an_adapter_cannot_single_out_is_refused(alike, lora, 
     tensors = {"lm_head.weight": torch.from_numpy(weight).bfloat16(), "model.embed_tokens.weight": torch.eye(300)}
     safetensors.torch.save_file(tensors, "model.safetensors")
     warnings = refusals(end_token_warnings(tokenizer, "."))
-    assert ["<turn>, which the model's output layer cannot tell from 1 other" in text for text in warnings] == (
+    assert ["<turn>, which the model's output layer cannot tell from 1 other" in str(text) for text in warnings] == (
         [True] if warns else []
     )

@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with, write
 
+from gvm_api.errors import SpecProblem
 from gvm_checks.dry_run.findings import Request
 from gvm_checks.dry_run.sft import try_sft
 
@@ -50,7 +51,7 @@ def test_held_out_questions_stay_out_however_they_are_written():
     prompts = ["a b", " a  b\n", [said("system", "Be brief."), said("user", "a b")], "a c"]
     examples = examples_of([{"prompt": prompt, "response": "1"} for prompt in prompts], HELD_OUT, chat())
     assert [example.row.problem.number for example in examples] == [4]
-    assert examples.warnings == [
+    assert list(map(str, examples.warnings)) == [
         "spec.sft: 3 examples left out because the question is in an evaluation set (sft.jsonl: row 1, row 2, row 3)"
     ]
 
@@ -113,7 +114,7 @@ def test_validate_names_the_rows(has_tokenizer):
         "1 example left out for exceeding rollout.maxResponseTokens, 4 with the end token (sft.jsonl: row 3)",
         "1 example left out because text follows ';', where sampling ends (sft.jsonl: row 5)",
     }
-    assert {finding.text.reason for finding in findings if finding.kind == "warning"} == {
+    assert {finding.reason for finding in findings if isinstance(finding, SpecProblem)} == {
         "1 example left out because the response is empty (sft.jsonl: row 4)",
         *(by_tokens if has_tokenizer else ["2 examples rejected by the reward (sft.jsonl: row 2, row 5)"]),
     }

@@ -235,8 +235,8 @@ def test_empty_reasoning_is_learned_with_a_warning_whose_advice_ends_it(name, ha
     examples = examples_of([row, row], job, shipped(name))
     assert spelled(examples)[0].endswith("\n</think>\n\nA1<|im_end|>⟧")
     (warning,) = examples.warnings
-    assert "2 examples without reasoning, although the prompt asks for it" in warning
-    assert "set spec.model.chatTemplateKwargs to {enable_thinking: false}" in warning
+    assert "2 examples without reasoning, although the prompt asks for it" in str(warning)
+    assert "set spec.model.chatTemplateKwargs to {enable_thinking: false}" in str(warning)
     if has_switch:
         job["spec/model/chatTemplateKwargs"] = {"enable_thinking": False}
     else:

@@ -60,8 +60,8 @@ def test_a_row_that_its_format_marks_as_bad_is_left_out(suffix, column, values, 
     examples = saved_as(suffix, marked(column, values))
     assert spelled(examples) == [f"u:q<turn>\na:⟦{city}<turn>⟧" for city in ("Lima", "Cusco")]
     warning, *about_halves = examples.warnings
-    assert f"1 example left out because of the mark {mark} (saved.{suffix}: row 1)" in warning
-    assert ["is not 1" in other for other in about_halves] == [True] * column.casefold().endswith("weight")
+    assert f"1 example left out because of the mark {mark} (saved.{suffix}: row 1)" in str(warning)
+    assert ["is not 1" in str(other) for other in about_halves] == [True] * column.casefold().endswith("weight")
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -72,14 +72,14 @@ def test_exactly_the_rows_that_are_marked_as_wrong_are_left_out(seed):
     rows = marked(column, [yes if each else no for each in verdicts], [f"r{at}" for at in range(len(verdicts))])
     examples = saved_as(rng.choice(["jsonl", "csv", "parquet"]), rows)
     assert sorted(examples.rows.places[:, NUMBER]) == [at for at, each in enumerate(verdicts, 1) if each]
-    assert f"spec.sft: {verdicts.count(False)} example" in examples.warnings[0]
+    assert f"spec.sft: {verdicts.count(False)} example" in str(examples.warnings[0])
 
 
 def test_a_reward_models_negative_scores_are_named_and_counted():
     examples = saved_as("jsonl", marked("reward", [-1, 1, -0.5]))
     (warning,) = examples.warnings
     assert len(examples.used) == 3
-    assert "2 examples learned in spite of the mark reward < 0 (saved.jsonl: row 1, row 3)" in warning
+    assert "2 examples learned in spite of the mark reward < 0 (saved.jsonl: row 1, row 3)" in str(warning)
 
 
 @pytest.mark.parametrize("column", ["weight", "sample_weight", "loss_scale"])
@@ -87,8 +87,8 @@ def test_a_weight_that_would_scale_a_row_is_named_and_counted(column):
     examples = saved_as("jsonl", marked(column, [0.5, 1.0, 2]))
     (warning,) = examples.warnings
     assert len(examples.used) == 3
-    assert f"2 examples learned like all others, although their {column} is not 1" in warning
-    assert "row 1, row 3" in warning
+    assert f"2 examples learned like all others, although their {column} is not 1" in str(warning)
+    assert "row 1, row 3" in str(warning)
 
 
 @pytest.mark.parametrize(
@@ -188,8 +188,8 @@ def test_parts_and_weights_as_llama_factory_and_axolotl_write_them(suffix):
 def test_a_part_that_cannot_be_read_as_it_was_meant_is_named(messages, warning):
     reply = said("assistant", "7")
     (found,) = examples_of([[Q, reply], [*messages, reply]], {}, chat()).warnings
-    assert warning in found
-    assert "row 2" in found
+    assert warning in str(found)
+    assert "row 2" in str(found)
 
 
 def test_training_prompts_may_have_parts_with_a_value():
@@ -201,4 +201,4 @@ def test_training_prompts_may_have_parts_with_a_value():
 
 def test_a_mark_on_a_listed_tool_call_is_named():
     rows = [[Q, said("assistant", "7", tool_calls=calls)] for calls in (None, [{"name": "f", "weight": 0}])]
-    assert "with the unknown key 'weight'" in " ".join(examples_of(rows, {}, chat()).warnings)
+    assert "with the unknown key 'weight'" in " ".join(map(str, examples_of(rows, {}, chat()).warnings))

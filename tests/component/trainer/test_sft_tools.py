@@ -127,8 +127,8 @@ def test_a_call_that_does_not_fit_is_named(place, call, warning):
     examples = examples_of(rows, job, TEMPLATE)
     (found,) = examples.warnings
     assert len(examples.used) == 2
-    assert warning in found
-    assert "(sft.jsonl: row 2)" in found
+    assert warning in str(found)
+    assert "(sft.jsonl: row 2)" in str(found)
 
 
 def test_a_template_that_reads_the_schemas_in_the_system_message_gets_them_there():

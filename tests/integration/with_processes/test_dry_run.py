@@ -16,9 +16,10 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from typer.testing import CliRunner
 from validate_output import without_defaults
 
+from gvm_api.errors import SpecProblem
 from gvm_api.load import load_job
 from gvm_checks.dry_run import starting as dry_run
-from gvm_checks.dry_run.findings import Finding, Request
+from gvm_checks.dry_run.findings import Note, Request
 from gvm_cli.eval import command as eval_command
 from gvm_cli.main import app
 
@@ -272,19 +273,19 @@ def test_a_service_is_only_called_if_asked(serve):
 
 
 def test_a_step_that_misses_its_deadline_is_a_warning_and_leaves_no_process(monkeypatch):
-    read = Finding.from_line
+    read = dry_run.from_line
 
     def shortened(line):
         """The step of the reward is given no more time once its function has begun."""
-        is_reward = (finding := read(line)).text.startswith("trying")
+        is_reward = isinstance(finding := read(line), Note) and finding.text.startswith("trying")
         wait_for(lambda: not is_reward or Path("pid").exists())
         return finding._replace(seconds=0.01) if is_reward else finding
 
     gvm("validate", "--static", reward=parts("hangs"))
     job = load_job(Path("job.yaml"))
-    monkeypatch.setattr(Finding, "from_line", shortened)
+    monkeypatch.setattr(dry_run, "from_line", shortened)
     *_, last = dry_run.dry_run(job, Request(spec=job.spec, runs_here=False, has_code=True, calls_services=False))
-    assert (last.kind, last.text.endswith("(own:hangs) took longer than 0.01 s")) == ("warning", True)
+    assert (type(last), str(last).endswith("(own:hangs) took longer than 0.01 s")) == (SpecProblem, True)
     wait_for(lambda: not is_running(int(Path("pid").read_text())))
 
 

@@ -26,7 +26,7 @@ from torch import Tensor
 from typer.testing import CliRunner
 
 from gvm_api import env
-from gvm_api.errors import InvalidInputError
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.status import JobStatus
 from gvm_checks.job_checks import STATIC_CHECKS
@@ -133,7 +133,7 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     status = JobStatus(phase="Succeeded" if exit_code == 0 and not refusal.exists() else "Failed")
     local_runs.write_status(local.run_dir, before if refusal.exists() and before.phase == "Succeeded" else status)
     if refusal.exists():
-        raise InvalidJobError([refusal.read_text()])
+        raise InvalidJobError([SpecProblem("", refusal.read_text())])
     if status.phase == "Failed":
         raise RunFailedError(" ".join(log.read_text().split()))
     return status

@@ -63,4 +63,4 @@ def test_the_api_servers_defaults_change_nothing(name, api_server):
 )
 def test_a_clip_that_was_meant_for_the_smaller_loss_is_named(algorithm, allocation, limit, is_named):
     warnings = training_warnings(job(algorithm, {"maxGradNorm": limit}, **allocation))
-    assert any("times as tightly" in warning for warning in warnings) == is_named
+    assert any("times as tightly" in str(warning) for warning in warnings) == is_named

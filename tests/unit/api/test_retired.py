@@ -44,9 +44,11 @@ def test_the_models_have_no_retired_field():
 def test_a_former_default_only_gets_a_warning_and_none_if_the_api_server_filled_it_in():
     manifest = manifest_with({"allocation": {"schedule": "sequential"}})
     job = validate_job(manifest)
-    assert job_warnings(job, manifest) == ["spec.allocation.schedule: is retired, and has no effect; remove it"]
+    assert list(map(str, job_warnings(job, manifest))) == [
+        "spec.allocation.schedule: is retired, and has no effect; remove it"
+    ]
     manifest["metadata"]["uid"] = "1"
-    assert job_warnings(job, manifest) == []
+    assert list(map(str, job_warnings(job, manifest))) == []
 
 
 @pytest.mark.parametrize("policy", sorted(RETIRED_POLICIES))
@@ -66,7 +68,7 @@ def test_a_budget_in_tokens_becomes_one_in_samples():
 
 def test_only_the_budget_that_a_run_continues_with_is_announced():
     job = manifest_with({"allocation": {"policy": "gvm", "tokensPerPrompt": 160}, "rollout": {"maxResponseTokens": 80}})
-    said = " ".join(successions(job, None))
+    said = " ".join(map(str, successions(job, None)))
     assert (said.count("samplesPerPrompt"), "samplesPerPrompt: 4.0" in said) == (1, True)
 
 

@@ -69,7 +69,7 @@ def test_every_broken_rule_carries_field_reason_and_fix_also_to_another_process(
 
 def test_a_warning_keeps_its_parts_whatever_its_text_contains():
     warning = pickle.loads(pickle.dumps(SpecProblem("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")))
-    assert warning == "spec.dataset.path: 'a; b.csv' repeats the header; remove it"
+    assert str(warning) == "spec.dataset.path: 'a; b.csv' repeats the header; remove it"
     assert warning.parts == ("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")
 
 

@@ -101,7 +101,7 @@ def test_extended_positions_and_the_tags_of_transformers_are_no_faults(model):
 def test_a_model_that_is_elsewhere_only_stops_a_run_on_this_machine():
     job = validate_job(job_with(FITTING | {"spec/model/path": "/models/far"}))
     (warning,) = check_job(job, runs_here=False)
-    assert warning == "spec.model.path '/models/far' was not checked, because it is not on this machine"
+    assert str(warning) == "spec.model.path '/models/far' was not checked, because it is not on this machine"
     with pytest.raises(InvalidJobError, match="does not exist"):
         check_job(job, runs_here=True)
 

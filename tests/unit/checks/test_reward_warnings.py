@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from gvm_api.errors import refusals
+from gvm_api.errors import SpecError, SpecProblem, refusals
 from gvm_api.spec import JobSpec
 from gvm_checks.dry_run.task import Task
 from gvm_checks.dry_run.task.answers import reward_warnings
@@ -42,7 +42,7 @@ def warnings(tmp_path):
     ],
 )
 def test_a_rejected_own_answer_gets_a_warning(warnings, reward, answer):
-    assert "rejects the row's own answer in 1 of 1 rows" in warnings(reward, "What is it?", answer)[-1]
+    assert "rejects the row's own answer in 1 of 1 rows" in str(warnings(reward, "What is it?", answer)[-1])
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_a_rejected_own_answer_gets_a_warning(warnings, reward, answer):
 )
 def test_an_accepted_copy_of_the_question_gets_a_warning(warnings, reward, question, answer):
     (warning,) = warnings(reward, question, answer)
-    assert "accepts a copy of the question in 1 of 1 rows" in warning
+    assert "accepts a copy of the question in 1 of 1 rows" in str(warning)
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_a_reference_that_sympy_may_not_finish_is_not_tried(warnings):
 def test_exact_gets_a_warning_until_it_has_a_pattern_for_the_form_that_is_asked_for(warnings, request_):
     question = f"What is the capital? {request_}"
     (warning,) = warnings({"type": "exact"}, question, "Paris")
-    pattern = warning.partition("set its pattern to ")[2].strip("'")
+    pattern = str(warning).partition("set its pattern to ")[2].strip("'")
     assert pattern
     assert warnings(exact(pattern), question, "Paris") == []
 
@@ -97,12 +97,12 @@ def test_exact_gets_a_warning_until_it_has_a_pattern_for_the_form_that_is_asked_
 @pytest.mark.parametrize(
     ("reward", "answer", "num_rows", "is_new", "kinds"),
     [
-        (MATH, "2, 5, 9", 3, True, [ValueError]),
-        (MATH, "2,5", 3, True, [ValueError]),
-        (MATH, [2, 3, 5], 3, True, [ValueError]),
-        ({"type": "exact"}, ["B", "C"], 3, True, [ValueError]),
-        (MATH, "2, 5, 9", 3, False, [str]),
-        (MATH, [2, 3, 5], 1, True, [str]),
+        (MATH, "2, 5, 9", 3, True, [SpecError]),
+        (MATH, "2,5", 3, True, [SpecError]),
+        (MATH, [2, 3, 5], 3, True, [SpecError]),
+        ({"type": "exact"}, ["B", "C"], 3, True, [SpecError]),
+        (MATH, "2, 5, 9", 3, False, [SpecProblem]),
+        (MATH, [2, 3, 5], 1, True, [SpecProblem]),
         (MATH, "2, 5, 9", 1, True, []),
         (MATH, "(2, 5)", 9, True, []),
         (MATH, ["2", "2"], 9, True, []),
@@ -116,7 +116,7 @@ def test_a_new_job_must_say_how_to_read_many_lists(tmp_path, reward, answer, num
     (file := tmp_path / "rows.jsonl").write_text("\n".join(map(json.dumps, rows)))
     spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": str(file)}, "reward": reward})
     found = list(unstated_parts(Task(read_problems(spec).training[0]), [spec.reward.deciding], is_new=is_new))
-    assert [str if isinstance(each, str) else ValueError for each in found] == kinds
+    assert list(map(type, found)) == kinds
     assert all("reward.requireOrder" in str(each) for each in found)
 
 

@@ -33,6 +33,6 @@ def test_the_checkpoint_of_sft_counts_and_the_advised_size_is_enough(tmp_path):
     with_sft = {"spec/sft": {"steps": 1}}
     assert warnings({}) == []
     (warning,) = warnings(with_sft)
-    assert "560Gi is too small for 6 checkpoints of 106.6 GB" in warning
-    assert warnings(with_sft | {"spec/storage/size": re.search(r"raise it to (\w+)", warning)[1]}) == []
+    assert "560Gi is too small for 6 checkpoints of 106.6 GB" in str(warning)
+    assert warnings(with_sft | {"spec/storage/size": re.search(r"raise it to (\w+)", warning.fix)[1]}) == []
     assert warnings(with_sft | {"spec/storage": {"existingClaim": "mine"}}) == []

@@ -118,7 +118,7 @@ def test_a_new_job_with_a_proved_fault_is_refused(words):
 @pytest.mark.parametrize("words", FAULTS)
 def test_a_run_that_has_started_with_one_only_gets_a_warning(words):
     job = validate_job(manifest := manifest_with(FAULTS[words]))
-    assert any(words in warning for warning in check_job(job, runs_here=False, static=True, resumes=True))
+    assert any(words in str(warning) for warning in check_job(job, runs_here=False, static=True, resumes=True))
     name = job.metadata.name
     config = {"kind": "ConfigMap", "metadata": {"name": f"{name}-job"}, "data": {"job.yaml": job_file(job)}}
     on_a_claim = manifest_with(FAULTS[words] | {"spec/storage/existingClaim": "runs"})
@@ -129,5 +129,5 @@ def test_a_run_that_has_started_with_one_only_gets_a_warning(words):
 def test_a_run_that_may_come_back_from_its_mirror_is_not_refused():
     mirrored = FAULTS["same would be ignored"] | {"spec/storage/mirror": {"url": "s3://bucket/run"}}
     manifest = manifest_with(mirrored)
-    assert "same would be ignored" in "".join(check_job(validate_job(manifest), runs_here=True, static=True))
+    assert "same would be ignored" in "".join(map(str, check_job(validate_job(manifest), runs_here=True, static=True)))
     assert accepted(manifest).reason == "Accepted"

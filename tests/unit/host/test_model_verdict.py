@@ -32,7 +32,7 @@ def test_a_type_that_needs_an_adapter_is_refused_without_one(kind):
 @pytest.mark.parametrize("kind", ["zamba2", "not_in_the_table"])
 def test_a_type_that_was_not_tried_gets_a_remark(kind):
     (remark,) = verdict(kind).remarks
-    assert f"training {kind} models like this has not been tried" in remark
+    assert f"training {kind} models like this has not been tried" in str(remark)
 
 
 def test_a_failure_does_not_refuse_a_job_that_runs_other_code_or_adapts_other_layers():
@@ -63,4 +63,4 @@ def test_qwen4_needs_gpus_and_says_what_was_checked():
     with pytest.raises(ValueError, match="no kernels on CPUs; give the servers a GPU"):
         verdict("qwen4_moe")
     on_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
-    assert "only updates and weight syncs" in verdict("qwen4_moe", rollout=on_gpu, learner=on_gpu).remarks[0]
+    assert "only updates and weight syncs" in str(verdict("qwen4_moe", rollout=on_gpu, learner=on_gpu).remarks[0])

@@ -109,4 +109,4 @@ def test_checking_a_job_knows_its_code_path_however_the_job_was_read(mount, monk
     folder = Path("examples/arithmetic").absolute()
     lengths = {"dataset": {"path": "org/data", "maxPromptTokens": 8}, "rollout": {"maxResponseTokens": 8}}
     warnings = check_job(job_with(str(folder), "examples/arithmetic/policy", **lengths), runs_here=False, static=True)
-    assert any(each.endswith(f"; write {folder}/policy") for each in warnings)
+    assert any(str(each).endswith(f"; write {folder}/policy") for each in warnings)

@@ -36,7 +36,7 @@ def test_a_snippet_changes_the_job_that_the_page_has_built_so_far() -> None:
     _, job = jobs_of_a_reader("".join(f"```yaml\n{snippet}\n```\n" for snippet in snippets))
     assert job["spec"]["algorithm"] == {"weights": "token_mean"}
     assert job["spec"]["reward"] == {"workers": 1}
-    assert "maxGradNorm" in "".join(training_warnings(validate_job(job).spec))
+    assert "maxGradNorm" in "".join(map(str, training_warnings(validate_job(job).spec)))
 
 
 @pytest.mark.parametrize("job", SHOWN)

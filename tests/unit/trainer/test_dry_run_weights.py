@@ -5,8 +5,9 @@ from current_models import write_adapter
 from safetensors.torch import load_file, save_file
 from transformers import AutoConfig, AutoModelForCausalLM
 
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
-from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.findings import Note, Request
 from gvm_checks.dry_run.weights import is_known_complete, try_weights
 
 
@@ -24,7 +25,7 @@ def save_without(folder, weights, removed):
 def findings_for(folder):
     spec, findings = JobSpec.model_validate({"model": {"path": str(folder)}, "dataset": {"path": "a.jsonl"}}), []
     try_weights(Request(spec=spec, runs_here=False, has_code=True, calls_services=False), findings.append)
-    return [(each.kind, each.text.field) for each in findings if each.kind != "step"]
+    return [(type(each), each.field) for each in findings if not isinstance(each, Note)]
 
 
 @pytest.mark.parametrize("is_tied", [False, True])
@@ -42,11 +43,11 @@ def test_another_type_of_model_is_loaded_also_as_the_base_of_an_adapter(tmp_path
     write_adapter(tmp_path, AutoModelForCausalLM.from_pretrained(base), fan_in_fan_out=True)
     assert findings_for(base) == findings_for(tmp_path) == []
     save_without(base, weights, "transformer.ln_f.weight")
-    assert findings_for(base) == findings_for(tmp_path) == [("problem", "spec.model.path")]
+    assert findings_for(base) == findings_for(tmp_path) == [(SpecError, "spec.model.path")]
 
 
 def test_a_truncated_file_gets_a_warning(tmp_path):
     saved(tmp_path, "llama")
     file = tmp_path / "model.safetensors"
     file.write_bytes(file.read_bytes()[:-100])
-    assert findings_for(tmp_path) == [("warning", "spec.model.path")]
+    assert findings_for(tmp_path) == [(SpecProblem, "spec.model.path")]

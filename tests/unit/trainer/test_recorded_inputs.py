@@ -75,4 +75,4 @@ def test_a_resumed_run_keeps_its_rates_and_refuses_a_source_with_others():
 
 def test_a_run_that_only_has_a_checksum_of_its_rates_resumes_and_says_if_they_differ():
     Path("known_rates.sha256").write_text("0" * 64)
-    assert "its release did not store them" in StoredRates.of(job_of().spec, Path()).rates.warnings[-1]
+    assert "its release did not store them" in str(StoredRates.of(job_of().spec, Path()).rates.warnings[-1])

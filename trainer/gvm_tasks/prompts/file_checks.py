@@ -3,7 +3,7 @@
 from importlib.util import find_spec
 from pathlib import Path
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec, ModelSpec
 from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.prompts.evaluation_sets import default_split
@@ -14,7 +14,7 @@ from gvm_tasks.prompts.row_images import RowImages
 from gvm_tasks.prompts.rows import SFT_DATASET, by_field, open_rows
 
 
-def check_files(spec: JobSpec, pins: RunPins = NEW_RUN, *, renders: bool = False) -> list[str]:
+def check_files(spec: JobSpec, pins: RunPins = NEW_RUN, *, renders: bool = False) -> list[SpecProblem]:
     """Check format, columns, IDs, questions, answers, prompt template and number of rows. Returns warnings.
 
     Hub IDs are left to the learner, because downloading them can take minutes. With `renders`, chat template and
@@ -32,7 +32,7 @@ def check_files(spec: JobSpec, pins: RunPins = NEW_RUN, *, renders: bool = False
     return check_problems(problems)
 
 
-def check_problems(problems: JobProblems) -> list[str]:
+def check_problems(problems: JobProblems) -> list[SpecProblem]:
     """`check_files` for data sets that have been read, without a tokenizer."""
     sets = [*problems.training, *problems.evaluation.values()]
     counts = [_count(problem_set, problems.spec) for problem_set in sets]
@@ -51,7 +51,7 @@ def _has_tokenizer(model: ModelSpec) -> bool:
     return has_file and not model.trust_remote_code and find_spec("transformers") is not None
 
 
-def _check_rendered(problems: JobProblems) -> list[str]:
+def _check_rendered(problems: JobProblems) -> list[SpecProblem]:
     from gvm_tasks.prompts.loading import prompts_of
     from gvm_tasks.prompts.prompt_set import remarks
     from gvm_tasks.prompts.tokenizer import load_tokenizer
@@ -70,7 +70,7 @@ def is_here(data: DataSpec) -> bool:
     return Path(data.path).expanduser().exists()
 
 
-def _check_alone(spec: JobSpec, data: DataSpec, field: str) -> list[str]:
+def _check_alone(spec: JobSpec, data: DataSpec, field: str) -> list[SpecProblem]:
     """Check a data set without the template, whose placeholders depend on the training set's columns."""
     if isinstance(data, EvaluationDataset) and not data.split:
         data = data.model_copy(update={"split": default_split(spec, data, NEW_RUN, field=field)})

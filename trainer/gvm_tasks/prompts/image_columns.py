@@ -39,7 +39,7 @@ def image_columns(rows: Rows, data: DataSpec) -> list[str]:
 
 def unseen_images(
     rows: Rows, data: DataSpec, images: RowImages | None, *, field_name: str, text_only: str = ""
-) -> Iterator[str]:
+) -> Iterator[SpecProblem]:
     """A warning if the rows have images that the model would not get, unless `imageField: ""` opts out.
 
     `text_only` is the job's section that rules images out, if it has one.
@@ -67,7 +67,7 @@ def unseen_images(
         )
 
 
-def unseen_media(rows: Rows, *, field_name: str) -> Iterator[str]:
+def unseen_media(rows: Rows, *, field_name: str) -> Iterator[SpecProblem]:
     """A warning if a column has videos or sound, which no job can show to the model."""
     for column in (name for name in rows.columns if re.search("(?i)video|audio", name)):
         if not any(_OTHER_MEDIA.search(str(value_of(row, column))[-2000:]) for row in _sample(rows)):

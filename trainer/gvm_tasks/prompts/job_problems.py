@@ -48,7 +48,7 @@ class JobProblems:
             ),
         ]
 
-    def remarks(self) -> list[str]:
+    def remarks(self) -> list[SpecProblem]:
         """What the user should know about files, rows and template, after all problems have been iterated."""
         sets = [*self.training, *self.evaluation.values()]
         known_files = {file.resolve() for problems in sets for file, _ in problems.rows.files}
@@ -289,7 +289,7 @@ def _like_training(training: Problems, rows: Rows, data: DataSpec, field_name: s
     )
 
 
-def check_sizes(problems: JobProblems, sizes: Sequence[int], dropped: Sequence[int] = ()) -> list[str]:
+def check_sizes(problems: JobProblems, sizes: Sequence[int], dropped: Sequence[int] = ()) -> list[SpecProblem]:
     """Check that the training set, or each source, has the prompts that an iteration takes from it.
 
     Args:

@@ -153,7 +153,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     numbers, fingerprints, contents = array("q"), array("q"), array("I")
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
     num_dropped, markup = 0, ""
-    warnings: dict[str, str] = {}
+    warnings: dict[str, SpecProblem] = {}
     with_images: dict[str, int] = {}
     template_columns: dict[str, hashlib._Hash] = defaultdict(hashlib.sha256)
     for batch in _checked_batches(problems, renderer):
@@ -200,12 +200,14 @@ def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[l
         yield batch
 
 
-def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
+def check_conversations(
+    batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer
+) -> dict[str, SpecProblem]:
     """Raise ValueError if the chat template loses a part of a row.
 
     If the omission may be deliberate, returns warnings keyed by their fix.
     """
-    warnings: dict[str, str] = {}
+    warnings: dict[str, SpecProblem] = {}
     for problem in batch:
         if isinstance(problem.question, str) and not problem.tools and not problem.images:
             continue

@@ -311,7 +311,7 @@ class Problems:
                     break
         return row_numbers
 
-    def remarks(self) -> Iterator[str]:
+    def remarks(self) -> Iterator[SpecProblem]:
         """What the user should know about the rows, after they have been iterated."""
         if self.num_unanswered:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"

@@ -5,7 +5,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_runs.inputs import EvaluationInput
 from gvm_tasks.datatypes.prompt import Prompt
@@ -43,7 +43,7 @@ class PromptSet:
     """What the run's checkpoint has recorded for the same rows, if its release read them in another way."""
     markup: str = ""
     """A special token that rows contain as text, if there is one."""
-    warnings: Sequence[str] = ()
+    warnings: Sequence[SpecProblem] = ()
     with_images: Mapping[str, int] = field(default_factory=dict)
     """Index of each prompt that has images, by its ID."""
     settings: EvaluationDataset | None = None
@@ -100,21 +100,22 @@ def markup_remark(subject: str, markup: str) -> tuple[str, str]:
     )
 
 
-def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]:
+def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[SpecProblem]:
     """What the user should know about the data, although the run can use it."""
     warnings = list(training.warnings)
     for name, prompts in {"the training set": training, **held_out}.items():
-        if prompts.num_dropped == 1:
-            warnings.append(f"1 prompt of {name} exceeds dataset.maxPromptTokens and is left out")
-        elif prompts.num_dropped:
-            warnings.append(f"{prompts.num_dropped} prompts of {name} exceed dataset.maxPromptTokens and are left out")
-        if prompts.num_dropped and prompts.with_images:
-            warnings[-1] += f"; images count too, so raise it, or {SMALLER_IMAGES}"
+        if prompts.num_dropped:
+            reason = f"{prompts.num_dropped} prompts of {name} exceed dataset.maxPromptTokens and are left out"
+            if prompts.num_dropped == 1:
+                reason = f"1 prompt of {name} exceeds dataset.maxPromptTokens and is left out"
+            fix = f"images count too, so raise it, or {SMALLER_IMAGES}" if prompts.with_images else ""
+            warnings.append(SpecProblem("", reason, fix))
         if prompts.markup:
-            warnings.append("; ".join(markup_remark(f"prompts of {name}", prompts.markup)))
+            warnings.append(SpecProblem("", *markup_remark(f"prompts of {name}", prompts.markup)))
     for name, prompts in held_out.items():
         if shared := prompts.num_in_training:
-            warnings.append(f"{shared} of {len(prompts.prompts)} prompts of {name} are also in the training set")
+            reason = f"{shared} of {len(prompts.prompts)} prompts of {name} are also in the training set"
+            warnings.append(SpecProblem("", reason))
     return warnings
 
 

@@ -165,7 +165,7 @@ class PromptRenderer:
         tools = self._tools(problem)
         return list(dialect.omissions(without_prefill(self.conversation(problem))[0], tools))
 
-    def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[str]:
+    def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[SpecProblem]:
         """Names the variables of the job and of a row that the chat template does not know."""
         template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""
         reason = "the chat template does not use it" if self.is_chat else "no chat template is applied"

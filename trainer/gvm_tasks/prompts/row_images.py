@@ -88,7 +88,7 @@ class RowImages:
         self._previous_row = number
         return question, images
 
-    def remarks(self, field_name: str) -> Iterator[str]:
+    def remarks(self, field_name: str) -> Iterator[SpecProblem]:
         """What the user should know about the images that have been read."""
         if self.without_image:
             yield SpecProblem(

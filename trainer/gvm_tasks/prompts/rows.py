@@ -180,7 +180,7 @@ def read_rows(data: DataSpec, *, field: str) -> Rows:
     """`open_rows`, with a warning in the log about files that are left out."""
     rows = open_rows(data, field=field)
     for remark in rows.remarks_on_files(field=field):
-        logger.warning(remark)
+        logger.warning("%s", remark)
     return rows
 
 

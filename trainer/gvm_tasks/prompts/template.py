@@ -89,7 +89,7 @@ def filled_in(template: str, question: str, row: Row) -> str:
     return substitute(template, values | {"prompt": question})
 
 
-def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder], rows: Rows) -> Iterator[str]:
+def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder], rows: Rows) -> Iterator[SpecProblem]:
     """Warnings about braces that probably should not reach the model, and about a question that never does."""
     for field, text in (("systemPrompt", dataset.system_prompt), ("promptTemplate", dataset.prompt_template)):
         if doubled := re.search(r"{{[^{}]*}}", text or ""):

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_tasks.prompts.problems import Problems
@@ -35,7 +35,7 @@ class KnownRates:
     summary: str
     """Where the rates come from, and how many prompts have one."""
 
-    warnings: tuple[str, ...]
+    warnings: tuple[SpecProblem, ...]
     """Warnings to show once: prompts without a match, and doubts about the log."""
 
     def results_for(self, ids: Sequence[str]) -> tuple[Floats, Floats]:
@@ -79,11 +79,11 @@ def load_known_rates(
         keys=keys[order],
         results=results[order],
         summary=f"{num_known:,} of {keys.size:,} prompts start from {source}",
-        warnings=tuple(f"{field}: {doubt}" for doubt in doubts),
+        warnings=tuple(SpecProblem(field, doubt) for doubt in doubts),
     )
 
 
-def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[str]:
+def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[SpecProblem]:
     """The warnings of `load_known_rates`, and its errors. Data sets on the hub are not downloaded for this."""
     if _has_data_here(spec):
         loaded = load_known_rates(spec, on_progress)
@@ -96,7 +96,7 @@ def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[str]:
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{FIELD}.path") from error
     unmatched = "its prompts were not matched, because the data set is not on this machine"
-    return [f"{FIELD}.path: {warning}" for warning in (*log.warnings, unmatched)]
+    return [SpecProblem(f"{FIELD}.path", warning) for warning in (*log.warnings, unmatched)]
 
 
 def _has_data_here(spec: JobSpec) -> bool:

@@ -8,6 +8,7 @@ from typing import Self
 
 import numpy as np
 
+from gvm_api.errors import SpecProblem
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.problems import Problems
@@ -76,11 +77,15 @@ def _reload_from_source(spec: JobSpec, sets: Sequence[Problems], checksum: str) 
         if source is None or source.path is None or not Path(source.path).expanduser().exists():
             raise
         summary, keys = "the run continues without known rates", np.zeros(1, np.uint64)
-        return KnownRates(keys=keys, results=np.zeros((1, 2)), summary=summary, warnings=(f"{error}; {summary}",))
+        return KnownRates(
+            keys=keys, results=np.zeros((1, 2)), summary=summary, warnings=(SpecProblem("", str(error), summary),)
+        )
     assert rates is not None
     if _checksum(rates) == checksum:
         return rates
-    warning = f"{_OTHER_RATES}, and its release did not store them; it continues with the rates as they are read now"
+    warning = SpecProblem(
+        "", f"{_OTHER_RATES}, and its release did not store them", "it continues with the rates as they are read now"
+    )
     return replace(rates, warnings=(*rates.warnings, warning))
 
 

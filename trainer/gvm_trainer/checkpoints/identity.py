@@ -9,7 +9,7 @@ import secrets
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from gvm_api.errors import InvalidInputError
+from gvm_api.errors import InvalidInputError, SpecProblem, joined
 from gvm_api.job_file import changes
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.spec import GVMTrainingJob
@@ -74,7 +74,9 @@ class Identity:
                     f"change that back to continue the run, or {fix}",
                 )
         warnings = (
-            [f"the run continues with other settings than it had: {', '.join(differences)}"] if differences else []
+            [SpecProblem("", f"the run continues with other settings than it had: {', '.join(differences)}")]
+            if differences
+            else []
         )
         if self.inputs is not None:
             recorded = self._recorded_inputs()
@@ -84,7 +86,7 @@ class Identity:
                 raise InvalidInputError("spec.sft", OTHER_EXAMPLES, RESTORE)
             with as_invalid_input():
                 warnings += check_inputs(job.spec, recorded, self.inputs) if recorded else [UNRECORDED]
-        return "; ".join(warnings)
+        return joined(warnings)
 
     def differences(self, job: GVMTrainingJob, *, field: str, fix: str) -> dict[str, str]:
         """By field, the recorded value and the job's, as in "0, not 7". Raises like `check`."""

@@ -1,13 +1,15 @@
 """Compares the content of a job's inputs with the record of the run that it continues."""
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.spec.job import POLICY_PATH
 from gvm_host.model_fingerprint import changed_files
 from gvm_runs.inputs import ModelInput, RunInputs
 
-UNRECORDED = (
+UNRECORDED = SpecProblem(
+    "",
     "the run began before release 0.6.0, so whether its local models and evaluation sets have changed cannot be "
-    "checked; they are recorded from now on"
+    "checked; they are recorded from now on",
 )
 OTHER_EXAMPLES = "the examples are not those with which this run started"
 RESTORE = "restore them, or start anew with gvm run FILE --new, or as a job with another name"
@@ -27,7 +29,7 @@ def replaced_models(before: RunInputs, now: RunInputs) -> dict[str, str]:
     }
 
 
-def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
+def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[SpecProblem]:
     """Returns a warning for each change with which the run can continue.
 
     Raises:
@@ -38,28 +40,32 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
     if reads_base:  # a run without a KL penalty may have gone on with other weights there
         before = before.with_models({POLICY_PATH: before.initial_model})
     for field, path in replaced_models(before, now).items():
-        fault = f"{field}: {path!r} has other weights than when the run started"
+        fault = f"{path!r} has other weights than when the run started"
         if field != POLICY_PATH or reads_base:
             raise ValueError(
-                f"{fault}; restore that model, set this field to a copy of it, or start anew with gvm run FILE --new, "
-                "or as a job with another name"
+                f"{field}: {fault}; restore that model, set this field to a copy of it, or start anew with "
+                "gvm run FILE --new, or as a job with another name"
             )
-        warnings.append(f"{fault}; the run continues with the weights of its checkpoint")
+        warnings.append(SpecProblem(field, fault, "the run continues with the weights of its checkpoint"))
     for field, (old, new) in _models(before, now).items():
         if changed := changed_files(old.files, new.files):
-            warnings.append(f"{field}: these files of {new.base!r} have changed since the run started: {changed}")
+            warnings.append(
+                SpecProblem(field, f"these files of {new.base!r} have changed since the run started: {changed}")
+            )
     first_before, first_now = (next(iter(inputs.evaluation), None) for inputs in (before, now))
     consequence = "the best checkpoint is chosen anew, and the earlier one is kept until the next such change"
     if first_before and first_now and first_before != first_now:
         warnings.append(
-            f"spec.evaluation.datasets: the first set is now {first_now}, not {first_before}, so {consequence}"
+            SpecProblem(
+                "spec.evaluation.datasets", f"the first set is now {first_now}, not {first_before}, so {consequence}"
+            )
         )
     for name, data in now.evaluation.items():
         if changed := data.changes_from(before.evaluation.get(name, data)):
-            fault = (
-                f"spec.evaluation.datasets: the {changed} of {name} have changed, so its earlier scores do not count"
+            fault = f"the {changed} of {name} have changed, so its earlier scores do not count"
+            warnings.append(
+                SpecProblem("spec.evaluation.datasets", fault, consequence if name == first_before == first_now else "")
             )
-            warnings.append(f"{fault}; {consequence}" if name == first_before == first_now else fault)
     return warnings
 
 

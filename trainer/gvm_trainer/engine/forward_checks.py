@@ -10,6 +10,7 @@ from functools import partial
 import torch
 import torch.distributed as dist
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.logits_check import check_logits
@@ -26,7 +27,7 @@ class ForwardChecks:
     auxiliary_models: Sequence[TokenLogprobs]
     gang: Gang
     dtype: torch.dtype
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[SpecProblem] = field(default_factory=list)
 
     def pad_models_with_a_state(self) -> list[TokenLogprobs]:
         """Stop packing for the models that turn out to mix sequences, and return them."""
@@ -53,7 +54,9 @@ class ForwardChecks:
         for check in (partial(kernel_fault), *of_models):
             for fault in self._of_all_ranks(check(self.gang.device, self.dtype)):
                 if fault:
-                    self.warnings.append(f"the learner does not share prefixes, which makes it slower, because {fault}")
+                    self.warnings.append(
+                        SpecProblem("", f"the learner does not share prefixes, which makes it slower, because {fault}")
+                    )
                     return False
         return True
 

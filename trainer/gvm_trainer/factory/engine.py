@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from transformers import PreTrainedTokenizerBase
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
@@ -15,7 +16,7 @@ from gvm_trainer.method.baselines.extension import SquaredNorms
 from gvm_trainer.method.estimator.choice import loss_of
 
 
-def check_auxiliary_models(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:
+def check_auxiliary_models(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[SpecProblem]:
     """Check the models that the hooks will load, and return the warnings. Raises ValueError if one is unsuitable."""
     return check_loaded_teacher(spec, tokenizer)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.user_code import mounted_path
@@ -50,7 +51,7 @@ def complete_inputs(
     code: str,
     columns: Collection[str] | None,
     rows: RowRecord | None = None,
-) -> tuple[RunInputs, list[str]]:
+) -> tuple[RunInputs, list[SpecProblem]]:
     """Add what is known once the checkpoint to resume from and the user's code are there. Also returns warnings.
 
     Raises:
@@ -66,7 +67,7 @@ def complete_inputs(
     return inputs, [*inputs.code_warnings(before), *earlier_training(inputs, evaluation)]
 
 
-def earlier_training(inputs: RunInputs, evaluation: Mapping[str, PromptSet]) -> Iterator[str]:
+def earlier_training(inputs: RunInputs, evaluation: Mapping[str, PromptSet]) -> Iterator[SpecProblem]:
     """Warn if the initial model comes from another run, which may have trained on what this one evaluates."""
     path = inputs.initial_model.path
     folder = Path(mounted_path(path))
@@ -75,9 +76,13 @@ def earlier_training(inputs: RunInputs, evaluation: Mapping[str, PromptSet]) -> 
     trained = training_fingerprints(place[0]) if (place := run_of_model(folder)) else None
     for name, prompts in evaluation.items():
         if trained is None and prompts.record and prompts.record.held_out:
-            yield f"{path} is from a run with other training data, which may include the rows held out for {name}"
+            yield SpecProblem(
+                "", f"{path} is from a run with other training data, which may include the rows held out for {name}"
+            )
         elif trained is not None and (shared := np.isin(prompts.fingerprints, trained).sum()):
-            yield f"{shared} of {len(prompts.prompts)} prompts of {name} were in the training set of {path}"
+            yield SpecProblem(
+                "", f"{shared} of {len(prompts.prompts)} prompts of {name} were in the training set of {path}"
+            )
 
 
 def with_recorded_overlap(evaluation: Mapping[str, PromptSet], run_dir: Path) -> dict[str, PromptSet]:

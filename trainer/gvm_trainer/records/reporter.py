@@ -14,6 +14,7 @@ from typing import Any
 
 from gvm_api import env, names
 from gvm_api.cost import Prices
+from gvm_api.errors import SpecProblem
 from gvm_api.finding import Finding
 from gvm_api.iteration import (
     EvaluationScore,
@@ -131,14 +132,14 @@ class Reporter:
         async with in_background(report()):
             yield
 
-    def running(self, notes: Sequence[str] = ()) -> None:
+    def running(self, notes: Sequence[SpecProblem | str] = ()) -> None:
         """Report that training has started, and what the user should know about the run.
 
         Until then, messages say what the learner is waiting for.
         """
         self._progress = self._progress.model_copy(update={"phase": "Running"})
         if notes:
-            self.warn("; ".join(notes))
+            self.warn("; ".join(map(str, notes)))
 
     def resumed(self, iteration: int, switches: Sequence[Switch]) -> None:
         """Report the checkpoint from which the run continues, and the changes of its settings, the latest first."""

@@ -26,7 +26,7 @@ The nearest row to that of <|im_end|> is at 0.016 in SmolLM2-135M, and at 0.15 a
 _ROWS_AT_ONCE = 2048
 
 
-def end_token_warnings(examples: ExampleTokenizer, weights: str) -> list[str]:
+def end_token_warnings(examples: ExampleTokenizer, weights: str) -> list[SpecProblem]:
     """A proved warning if the job's adapter cannot learn to end a response. `weights` is the base model's folder."""
     if examples.spec.model.lora is None or (layer := _output_layer(Path(weights))) is None:
         return []

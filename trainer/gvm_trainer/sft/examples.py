@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_api.wording import counted
 from gvm_runs.pins import NEW_RUN, RunPins
@@ -36,8 +36,8 @@ class Examples:
     rows: WorkedRows
     tokenizer: ExampleTokenizer
     used: Places
-    warnings: Sequence[str] = ()
-    changes: Sequence[str] = ()
+    warnings: Sequence[SpecProblem] = ()
+    changes: Sequence[SpecProblem] = ()
     """Warnings about what has happened to the files since the run began. They also matter after the last step."""
     num_unchecked: int = 0
     """Further examples that the steps may use. Only `choose_examples` with `max_tokens` leaves any."""
@@ -135,7 +135,7 @@ def choose_examples(
     Raises:
         ValueError: the template loses a part of a prompt, a token has no embedding, or too few rows are left.
     """
-    sft, faults, omissions = rows.sft, Faults(), dict[str, str]()
+    sft, faults, omissions = rows.sft, Faults(), dict[str, SpecProblem]()
     used: list[int] = []
     num_wanted, num_tried, num_tokens = sft.steps * sft.batch_size, 0, 0
     while num_left := min(num_wanted - len(used), len(rows.places) - num_tried):

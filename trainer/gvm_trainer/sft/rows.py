@@ -57,14 +57,14 @@ class Faults:
     def causes(self, *, but: str = "") -> list[str]:
         """Why rows were left out, apart from the fault `but`. For the fix of an error about spec.sft."""
         return [
-            warning.at("")
+            str(warning.at(""))
             for key, fault in self._left_out.items()
             if fault != but
             for warning in rows_warning(self._rows[key], *key)
         ]
 
     @property
-    def warnings(self) -> list[str]:
+    def warnings(self) -> list[SpecProblem]:
         """One for each fault."""
         return [warning for (fault, fix), rows in self._rows.items() for warning in rows_warning(rows, fault, fix)]
 
@@ -86,7 +86,7 @@ class WorkedRows:
     """The rows that would be usable if their question were in no evaluation set."""
     checksum: str
     """SHA-256 of all conversations in the file's order, including held-out ones."""
-    warnings: Sequence[str]
+    warnings: Sequence[SpecProblem]
     causes: Sequence[str]
     """See `Faults.causes`."""
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import httpx2
 import numpy as np
 
+from gvm_api.errors import joined
 from gvm_api.load import one_line
 from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
@@ -86,14 +87,14 @@ def _check_model(engine: Engine) -> Check:
     dtype = "bfloat16" if engine.is_bfloat16 else "float32"
     finding = f"{type(engine.policy.model).__name__} in {dtype}, {trained:,} of {total:,} parameters are trained"
     check = Check(name="model", found=finding)
-    return check.warned("; ".join(engine.warnings)) if engine.warnings else check
+    return check.warned(joined(engine.warnings)) if engine.warnings else check
 
 
 def _check_data(loop: TrainingLoop) -> Check:
     sets = {"training": loop.training, **loop.evaluator.held_out}
     check = Check(name="data", found=", ".join(f"{name}: {len(data.prompts):,} prompts" for name, data in sets.items()))
     notes = remarks(loop.training, loop.evaluator.held_out)
-    return check.warned("; ".join(notes)) if notes else check
+    return check.warned(joined(notes)) if notes else check
 
 
 async def _check_sft(sft: SftPhase) -> Check:
@@ -104,7 +105,7 @@ async def _check_sft(sft: SftPhase) -> Check:
         f"{record.losses[0]:.3f}; the checks below sample without further steps"
     )
     check = Check(name="sft", found=finding)
-    return check.warned("; ".join(sft.examples.warnings)) if sft.examples.warnings else check
+    return check.warned(joined(sft.examples.warnings)) if sft.examples.warnings else check
 
 
 async def _server_facts(url: str) -> machines.ServerFacts:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from gvm_api.errors import InvalidInputError
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated, EvaluatedSet
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.evaluations import read_results
@@ -52,7 +52,11 @@ async def eval(loop: TrainingLoop) -> None:
     }
     training_remarks = remarks(loop.training, {})
     set_remarks = [remark for remark in remarks(loop.training, evaluator.held_out) if remark not in training_remarks]
-    say(Evaluated(sets=sets, iteration=iteration, remarks=(*input_remarks, *rows.remarks, *set_remarks)))
+    say(
+        Evaluated(
+            sets=sets, iteration=iteration, remarks=(*map(str, input_remarks), *rows.remarks, *map(str, set_remarks))
+        )
+    )
 
 
 def _rows(loop: TrainingLoop) -> EvalRows:
@@ -65,17 +69,21 @@ def _rows(loop: TrainingLoop) -> EvalRows:
     return EvalRows(spec=loop.spec, training=loop.training, run=run, trained_by=trained_by, limit=limit)
 
 
-def _remarks_on_inputs(now: RunInputs, rows: EvalRows, sets: Mapping[str, PromptSet]) -> Iterator[str]:
+def _remarks_on_inputs(now: RunInputs, rows: EvalRows, sets: Mapping[str, PromptSet]) -> Iterator[SpecProblem]:
     recorded, path = (RunInputs.read(rows.run.path) if rows.run else None) or now, Path(now.model.path)
     yield from now.code_warnings(recorded)
     if recorded is not now:
         yield from earlier_training(recorded, sets)
     if path.resolve() == Path(recorded.model.path).resolve() and not now.model.has_weights_of(recorded.initial_model):
-        yield f"{path} has other weights than when the run started from it"
+        yield SpecProblem("", f"{path} has other weights than when the run started from it")
     if rows.trained_by is None and (origin := ModelOrigin.read(path)) and origin.training != recorded.training:
         yield (
-            f"{path} is from a run with other training data, so whether it was trained on these prompts cannot be "
-            "checked; give that run's directory in place of the job file"
+            SpecProblem(
+                "",
+                f"{path} is from a run with other training data, so whether it was trained on these prompts cannot be "
+                "checked",
+                "give that run's directory in place of the job file",
+            )
         )
 
 

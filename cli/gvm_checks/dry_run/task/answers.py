@@ -25,7 +25,7 @@ _FEWEST_ROWS = 10
 _CAPTURING_GROUP = re.compile(r"(?<!\\)\((?!\?[^P])(?:\\.|[^()\\]|\((?:\\.|[^()\\])*\))*\)")
 
 
-def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
+def reward_warnings(part: RewardPart, task: Task) -> Iterator[SpecProblem]:
     """Warnings about rows in which a correct response gets no reward, or a response needs no solving to get it."""
     if task.problems.first_object:  # reading the rows has reported that
         return

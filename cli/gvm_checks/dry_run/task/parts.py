@@ -29,7 +29,7 @@ def are_many(some: Sequence[TaskRow], rows: Sequence[TaskRow]) -> bool:
     return len(some) > _FEW * len(rows) or num_sequences > max(1, CHANCE * len(rows))
 
 
-def unstated_parts(task: Task, parts: Sequence[RewardPart], *, is_new: bool) -> Iterator[ValueError | str]:
+def unstated_parts(task: Task, parts: Sequence[RewardPart], *, is_new: bool) -> Iterator[SpecError | SpecProblem]:
     """An error if many answers have parts, and the job does not say how to read them. A few arrays get a warning.
 
     So does a run that is not new, which must be able to continue.

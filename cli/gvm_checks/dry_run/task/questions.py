@@ -8,7 +8,7 @@ from gvm_checks.dry_run.task.offered import with_unoffered_labels
 from gvm_checks.dry_run.task.sample import CHANCE, Task
 
 
-def instruction_warnings(task: Task) -> Iterator[str]:
+def instruction_warnings(task: Task) -> Iterator[SpecProblem]:
     """A warning if the job's system prompt does not reach the model."""
     system = (task.system_prompt or "").strip()
     if without_system := [row for row in task.rows if system and system not in row.messages[0]["content"]]:
@@ -19,7 +19,7 @@ def instruction_warnings(task: Task) -> Iterator[str]:
         )
 
 
-def question_warnings(task: Task) -> Iterator[str]:
+def question_warnings(task: Task) -> Iterator[SpecProblem]:
     """Warnings if the prompts do not determine the answers, so that a part of the question may be missing."""
     field, repeats = task.problems.field_name, task.repeats
     if len(repeats.conflicts) > CHANCE * repeats.num_rows:

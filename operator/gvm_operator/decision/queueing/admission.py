@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from gvm_api import names
+from gvm_api.errors import SpecProblem
 from gvm_operator.children import topology, workload
 from gvm_operator.children.queue_labels import QUEUE_LABEL, TIME_LIMIT_LABEL, queue_of
 from gvm_operator.children.workload import REQUEST_LABEL
@@ -70,26 +71,32 @@ def waiting_message(observed: Observed, request: Request) -> str:
     return message
 
 
-def unapplied_settings(observed: Observed, request: Request) -> Iterator[str]:
+def unapplied_settings(observed: Observed, request: Request) -> Iterator[SpecProblem]:
     """A warning for each setting of a running job that its admission does not honour."""
     existing, wanted = WorkloadState.of(observed), request.manifest["spec"]
     if not existing.is_admitted or not observed.pod_controllers:
         return
     if existing.spec.get("queueName") != wanted["queueName"]:
-        yield f"label {QUEUE_LABEL}: {wanted['queueName']!r} {_LATER}"
+        yield SpecProblem(f"label {QUEUE_LABEL}", f"{wanted['queueName']!r} {_LATER}")
     if existing.label(TIME_LIMIT_LABEL) != request.label(TIME_LIMIT_LABEL):
-        yield f"label {TIME_LIMIT_LABEL}: {request.label(TIME_LIMIT_LABEL) or 'its removal'} {_LATER}"
+        yield SpecProblem(f"label {TIME_LIMIT_LABEL}", f"{request.label(TIME_LIMIT_LABEL) or 'its removal'} {_LATER}")
     if priority.is_blocked(existing, request.priority):
-        yield f"{priority.describe(request.priority)} {_LATER}"
+        yield SpecProblem("", f"{priority.describe(request.priority)} {_LATER}")
     for pod_set in wanted["podSets"]:
         role, count = pod_set["name"], pod_set["count"]
         num_admitted = existing.assignments.get(role, {}).get("count", count)
         if num_admitted != count:
-            yield f"spec.{role}.replicas: the job holds quota for {num_admitted}, and a quota for {count} {_LATER}"
+            yield SpecProblem(
+                f"spec.{role}.replicas", f"the job holds quota for {num_admitted}, and a quota for {count} {_LATER}"
+            )
         if existing.topology_levels(role) and role not in request.pinned_roles and role != names.ALLOCATOR:
             yield (
-                f"spec.{role}: a claim or a pod affinity keeps these pods from the nodes that Kueue's topology has "
-                f"assigned, so they may block other jobs; {topology.UNTIE}"
+                SpecProblem(
+                    f"spec.{role}",
+                    "a claim or a pod affinity keeps these pods from the nodes that Kueue's topology has "
+                    "assigned, so they may block other jobs",
+                    topology.UNTIE,
+                )
             )
 
 

@@ -53,7 +53,7 @@ def _problem(observed: Observed, *, serves_queues: bool) -> str:
         return ""
     named = priority.labelled_class(observed.job)
     if named is not None and named not in observed.shared:
-        return priority.problem(named)
+        return str(priority.problem(named))
     if _runs_unqueued(observed):
         return (
             f"label {QUEUE_LABEL}: was added while the job runs, so the job continues without waiting in queue "

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from gvm_api import names
+from gvm_api.errors import SpecProblem
 from gvm_operator.children.queue_labels import PRIORITY_LABEL, label_of
 from gvm_operator.decision.observed import Manifest, Observed, Reference
 from gvm_operator.decision.queueing.state import WorkloadState
@@ -34,11 +35,13 @@ def fields(observed: Observed, named: Reference | None) -> Manifest | None:
     return {"priorityClassRef": reference, "priority": observed.shared[named]["value"]}
 
 
-def problem(named: Reference) -> str:
+def problem(named: Reference) -> SpecProblem:
     """What to do about a class that does not exist."""
     if named.kind == WORKLOAD_CLASS:
-        return f"label {PRIORITY_LABEL}: there is no {named.kind} {named.name!r}; create it, or change the label"
-    return f"priorityClassName: there is no {named.kind} {named.name!r}; create it, or name another"
+        return SpecProblem(
+            f"label {PRIORITY_LABEL}", f"there is no {named.kind} {named.name!r}", "create it, or change the label"
+        )
+    return SpecProblem("priorityClassName", f"there is no {named.kind} {named.name!r}", "create it, or name another")
 
 
 def change(existing: WorkloadState, wanted: Manifest | None) -> Manifest:

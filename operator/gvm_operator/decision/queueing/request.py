@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from gvm_api import names
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import QueueStatus
 from gvm_operator.children import manifests, queue_labels, topology, workload
@@ -26,7 +26,7 @@ class Request:
     """The roles that go to the nodes which Kueue assigns, if it does."""
     missing: tuple[str, ...]
     """Objects without which the pods cannot start. Until they exist, the job does not enter the queue."""
-    warnings: tuple[str, ...]
+    warnings: tuple[SpecProblem, ...]
     """The settings that the request leaves out."""
 
     def label(self, name: str) -> str:
@@ -67,11 +67,11 @@ def request_of(observed: Observed, job: GVMTrainingJob, operator: Operator) -> R
     )
 
 
-def _with_topology(observed: Observed, pod_sets: list[Manifest]) -> tuple[list[Manifest], list[str]]:
+def _with_topology(observed: Observed, pod_sets: list[Manifest]) -> tuple[list[Manifest], list[SpecProblem]]:
     """The pod sets with the topologies that apply, and warnings of the others."""
     try:
         return topology.with_requests(pod_sets), list(topology.warnings(pod_sets))
     except SpecError as error:
         if observed.is_started:  # e.g. its servers were scaled
-            return pod_sets, [f"the job could not be admitted again: {error}"]
+            return pod_sets, [SpecError.wrapping(error, context="the job could not be admitted again: ").problem]
         raise

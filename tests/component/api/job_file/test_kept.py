@@ -168,7 +168,7 @@ def test_the_limit_of_a_length_penalty_may_follow_that_of_the_responses():
     assert [is_asked_for(asking_for(followed, fields), field) for field in fields] == [True, True]
     assert not list(limit_warnings(followed.spec, before.spec))
     (warning,) = limit_warnings(job(2048, 1024).spec, before.spec)
-    assert "--set reward.arguments.max_completion_len=2048" in warning
+    assert "--set reward.arguments.max_completion_len=2048" in str(warning)
 
 
 def test_what_the_data_decided_is_no_reason_for_a_warning():

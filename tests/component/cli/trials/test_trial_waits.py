@@ -53,7 +53,7 @@ def unscheduled(message):
 def test_something_that_does_not_exist_ends_the_trial_at_once(learner, remedy):
     job = Job(learner)
     outcome, _ = in_cluster._follow(job, 3600)
-    assert (job.num_looks, '"task" not found' in outcome.failure) == (1, True)
+    assert (job.num_looks, '"task" not found' in str(outcome.failure)) == (1, True)
     assert remedy in outcome.hints[0]
 
 
@@ -65,8 +65,8 @@ def test_transient_wait_times_out_with_its_cause_and_the_configured_limit(policy
     job = Job(unscheduled("0/3 nodes are available: 3 Insufficient nvidia.com/gpu"), **policy)
     outcome, _ = in_cluster._follow(job, 100)
     assert job.num_looks > 3
-    assert limit in outcome.failure
-    assert "Insufficient nvidia.com/gpu" in outcome.failure
+    assert limit in str(outcome.failure)
+    assert "Insufficient nvidia.com/gpu" in str(outcome.failure)
     assert "add or free nodes" in outcome.hints[0]
     assert "activeDeadlineSeconds" not in f"{outcome.failure} {outcome.hints}"
 

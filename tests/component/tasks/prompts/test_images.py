@@ -114,7 +114,9 @@ def test_rows_have_any_number_of_images_in_their_order(load) -> None:
 
     two, none = (loaded := load(rows)).prompts
 
-    assert any(re.search("an image is missing in 1 of the rows, first in .*row 2", each) for each in loaded.warnings)
+    assert any(
+        re.search("an image is missing in 1 of the rows, first in .*row 2", str(each)) for each in loaded.warnings
+    )
     assert [image.name for image in two.images] == ["pictures/b.png", "pictures/a.png"]
     assert (two.question, none.images, type(none.token_ids)) == ("Is <image> like <image>?", (), tuple)
 

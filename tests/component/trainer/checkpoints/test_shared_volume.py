@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from mirrored_runs import MirroredRun, checkpoint_names
 
-from gvm_api.errors import InvalidInputError
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.trial import TRIAL, Check
 from gvm_cli.doctor import checks_of
 from gvm_cli.trials.running import Outcome
@@ -48,7 +48,7 @@ def test_unshared_folders_fail_on_all_ranks_and_the_doctor_blames_the_volume(tmp
     monkeypatch.setenv(TRIAL, "doctor")
     with pytest.raises(InvalidInputError), termination_message():
         raise errors[0]
-    check: Check = checks_of(Outcome(log=capsys.readouterr().out, failure=str(errors[0])))[-1]
+    check: Check = checks_of(Outcome(log=capsys.readouterr().out, failure=SpecProblem("", str(errors[0]))))[-1]
     assert (check.name, check.result, "ReadWriteMany" in check.remedy) == ("volume", "failed", True)
 
 

@@ -4,9 +4,10 @@ import asyncio
 
 import pytest
 
+from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_checks.dry_run.episodes import made_up_attempts
-from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.findings import Note, Request
 from gvm_checks.dry_run.prompts import try_prompts
 from gvm_checks.dry_run.rewards import try_rewards
 from gvm_checks.dry_run.writer import Writer
@@ -54,7 +55,7 @@ def dry_run(folder, size, **reward):
 def test_a_comparison_is_noticed_in_a_form_that_no_prompt_asks_for(function, tmp_path):
     (tmp_path / "finals.py").write_text(FINALS)
     findings = dry_run(tmp_path, 4, function=f"finals:{function}")
-    assert ["compares responses" in finding.text for finding in findings if finding.kind == "problem"] == [True]
+    assert ["compares responses" in str(finding) for finding in findings if isinstance(finding, SpecError)] == [True]
 
 
 @pytest.mark.parametrize("size", [2, 8])
@@ -64,5 +65,5 @@ def test_groups_have_the_size_of_the_job(size, tmp_path):
         "    return [float('7' in text) for text in completions]\n"
     )
     findings = dry_run(tmp_path, size, function="sliced:reward", scope="group")
-    assert [finding.text for finding in findings if finding.kind in ("warning", "problem")] == []
+    assert [finding for finding in findings if not isinstance(finding, Note)] == []
     assert '"I do not know." reward 0, rejected' in " ".join(findings[-1].text.split())

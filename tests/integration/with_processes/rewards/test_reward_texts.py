@@ -7,6 +7,7 @@ import pytest
 from judging import part_of
 from scripted_episodes import tokenizer_with
 
+from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_checks.dry_run.episodes import made_up_attempts
 from gvm_checks.dry_run.findings import Request
@@ -109,7 +110,7 @@ def validate(tmp_path, monkeypatch):
         writer, findings = Writer(request.spec, TOKENIZER), []
         attempts = made_up_attempts(try_prompts(request, TOKENIZER, print), writer)
         asyncio.run(try_rewards(request, writer, attempts, findings.append))
-        return " ".join(findings[-1].text.split()), [each.text.field for each in findings if each.kind == "problem"]
+        return " ".join(findings[-1].text.split()), [each.field for each in findings if isinstance(each, SpecError)]
 
     return run
 

@@ -104,7 +104,7 @@ def test_commands_apply_changes_in_their_order(file: Path) -> None:
 def test_a_value_that_is_probably_not_meant_literally_gets_a_warning(tmp_path, override, words):
     (tmp_path / "job.yaml").write_text(JOB)
     _, warnings = load_with_warnings(tmp_path / "job.yaml", [override])
-    assert [words in warning for warning in warnings] == ([True] if words else [])
+    assert [words in str(warning) for warning in warnings] == ([True] if words else [])
 
 
 @pytest.mark.parametrize("command", ["doctor", "probe"])

@@ -59,7 +59,7 @@ def test_a_job_that_fits_itself_only_warns_if_its_batch_shrinks(tmp_path) -> Non
 
     (warning,) = check_files(spec_of(AUTO | with_rows(tmp_path, 12)))
 
-    assert "from 128 samples to 48 samples" in warning
+    assert "from 128 samples to 48 samples" in str(warning)
 
 
 @pytest.mark.parametrize(("num_rows", "num_samples"), [(50, 128), (12, 48), (2, 8)])
@@ -93,9 +93,10 @@ def test_the_default_still_fits_in_a_pod_in_a_record_and_in_a_run_that_has_begun
 
     (warning,) = check_files(job.spec)
 
-    assert "from 8192 samples to 800 samples" in warning.replace(",", "")
+    assert "from 8192 samples to 800 samples" in str(warning).replace(",", "")
     assert check_files(in_pod.spec) == check_files(written_out.spec) == [warning]
-    assert check_sizes(read_problems(stated, pins=RunPins(is_new=False)), [100]) == [warning]
+    (resumed,) = check_sizes(read_problems(stated, pins=RunPins(is_new=False)), [100])
+    assert str(resumed) == str(warning)
 
 
 def test_the_default_hold_out_leaves_a_stated_number_of_prompts(tmp_path) -> None:
@@ -110,4 +111,4 @@ def test_fewer_groups_than_updates_get_a_warning() -> None:
 
     (warning,) = idle_updates(spec_of(small | {"spec/algorithm/updatesPerIteration": 4}))
 
-    assert "is 4, but an iteration only draws about 6 samples (12 prompts × 0.5) in 2 groups" in warning
+    assert "is 4, but an iteration only draws about 6 samples (12 prompts × 0.5) in 2 groups" in str(warning)

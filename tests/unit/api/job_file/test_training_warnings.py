@@ -23,4 +23,4 @@ def job(**sections: object) -> JobSpec:
 )
 def test_options_of_the_servers_that_change_the_samples_are_warned_of(args: dict, algorithm: dict, said: str) -> None:
     warnings = training_warnings(job(rollout={"engineArgs": args}, algorithm=algorithm))
-    assert [said in each for each in warnings] == [True] * bool(said)
+    assert [said in str(each) for each in warnings] == [True] * bool(said)

@@ -68,8 +68,8 @@ def named(changes):
 
 
 def named_in(warnings):
-    assert all(re.search(r": ha(s|ve) no effect .+; \w+ ", warning) for warning in warnings), warnings
-    return [field for warning in warnings for field in warning.partition(": ")[0].split(", ")]
+    assert all(re.search(r": ha(s|ve) no effect .+; \w+ ", str(warning)) for warning in warnings), warnings
+    return [field for warning in warnings for field in warning.field.split(", ")]
 
 
 @pytest.mark.parametrize(("field", "value", "without_effect", "with_effect"), CASES, ids=[case[0] for case in CASES])

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from gvm_api.errors import SpecProblem
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress, Waiting
 from gvm_api.spec import JobSpec
@@ -312,7 +313,9 @@ def test_early_stop_message_is_deferred_until_after_the_final_table(tmp_path: Pa
 
 def test_a_warning_of_the_checks_is_not_repeated_by_the_learner(tmp_path: Path) -> None:
     output, leak = io.StringIO(), "prompts contain a held-out question; remove these rows"
-    display = Display(console=Console(file=output), run_dir=tmp_path, quiet=True, printed_warnings=[leak])
+    display = Display(
+        console=Console(file=output), run_dir=tmp_path, quiet=True, printed_warnings=[SpecProblem("", leak)]
+    )
     for message in (leak, f"first; {leak}; last"):
         display.show(JobStatus(phase="Running", message=message), None)
     assert output.getvalue() == "first; last\n"

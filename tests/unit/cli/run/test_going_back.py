@@ -38,4 +38,4 @@ def test_a_pod_reports_the_free_space_of_its_volume(tmp_path, capsysbinary):
 def test_a_volume_that_would_fill_up_later_is_named_at_once(free, length, deletes, said):
     spec = job_spec(learner={"stopOnCollapse": True}, algorithm={"name": "grpo", "maxIterations": length})
     warnings = space_warnings(Rewind(id="a", iteration=35, deletes_checkpoints=deletes), spec, SIZES, free * GIB)
-    assert [said in warning for warning in warnings] == ([True] if said else [])
+    assert [said in str(warning) for warning in warnings] == ([True] if said else [])

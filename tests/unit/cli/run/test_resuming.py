@@ -72,7 +72,7 @@ def test_extending_a_decaying_schedule_warns_that_the_learning_rate_jumps(schedu
     learner = {"learningRate": 1.0, "learningRateSchedule": schedule, "warmupSteps": 0}
     old, new = (JobSpec(**SPEC, learner=learner, algorithm={"maxIterations": most}) for most in (10, 40))
     assert [
-        each.partition("jumps from ")[2].partition(";")[0] for each in schedule_warnings(new, old, iteration=10)
+        str(each).partition("jumps from ")[2].partition(";")[0] for each in schedule_warnings(new, old, iteration=10)
     ] == jump
     assert schedule_warnings(old, old, iteration=5) == []
 

@@ -120,7 +120,7 @@ def test_a_part_that_the_template_does_not_know_is_refused(file: Path, row: Any,
 )
 def test_a_part_that_the_template_may_mean_to_leave_out_gets_one_warning(file: Path, row: Any, part: str) -> None:
     (warning,) = loaded(file, [row, row], "{{ messages[-1].content }}").warnings
-    assert f"row 1: the chat template leaves out {part}; " in warning
+    assert f"row 1: the chat template leaves out {part}; " in str(warning)
 
 
 @pytest.mark.parametrize(

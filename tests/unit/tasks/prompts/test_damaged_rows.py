@@ -19,7 +19,7 @@ def row(answer: object = 1) -> str:
 def warnings(path: Path) -> list[str]:
     algorithm = {"promptsPerIteration": 1, "updatesPerIteration": 1}
     spec = {"model": {"path": "m"}, "dataset": {"path": str(path)}, "algorithm": algorithm}
-    return check_files(JobSpec.model_validate(spec))
+    return list(map(str, check_files(JobSpec.model_validate(spec))))
 
 
 def archive(folder: Path, files: dict[str, str]) -> Path:

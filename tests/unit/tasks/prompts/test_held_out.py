@@ -153,8 +153,8 @@ def test_a_text_is_only_compared_with_the_questions_that_share_a_rare_phrase(mon
 def test_training_prompts_get_a_warning():
     spec = spec_with([JARS.format(n) for n in (1, 2)], [JARS.format(3) + STEPS, JARS.format(2) + STEPS, JARS.format(1)])
     (warning,) = check_files(spec)
-    assert "training prompts contain 1 question of the evaluation set test" in warning
-    assert "train.jsonl: row 2 has that of test.jsonl: row 2" in warning
+    assert "training prompts contain 1 question of the evaluation set test" in str(warning)
+    assert "train.jsonl: row 2 has that of test.jsonl: row 2" in str(warning)
 
 
 def divided(rows):

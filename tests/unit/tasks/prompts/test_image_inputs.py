@@ -56,7 +56,7 @@ def test_images_that_the_model_would_not_see_get_a_warning(cells, warning, tmp_p
 
     warnings = check_files(spec_of(tmp_path / "d.parquet"))
 
-    assert [warning in each for each in warnings] == ([True] if warning else [])
+    assert [warning in str(each) for each in warnings] == ([True] if warning else [])
 
 
 def test_a_conversation_of_llava_gives_question_image_and_answer(tmp_path) -> None:

@@ -54,7 +54,7 @@ def test_rows_with_markers_are_left_out_and_the_user_is_told(num, form, markers,
     rows = sums(num, form) + rows_with(markers)
     trained, scored, (warning,) = read(random.sample(rows, len(rows)))
     assert sorted(trained + scored) == sorted(row["answer"] for row in sums(num, form))
-    assert f"{sum(markers.values())} rows are left out because the answer is empty or '" in warning
+    assert f"{sum(markers.values())} rows are left out because the answer is empty or '" in str(warning)
 
 
 @QUICK

@@ -31,7 +31,9 @@ def test_the_model_continues_a_last_assistant_message(tmp_path: Path, prefill: s
     prompts = load(tmp_path, prefill)
 
     assert TOKENIZER.decode(prompts.prompts[0].token_ids) == QUESTION + prefill
-    assert any("ends with an assistant message, which the model reads and continues" in w for w in prompts.warnings)
+    assert any(
+        "ends with an assistant message, which the model reads and continues" in str(w) for w in prompts.warnings
+    )
 
 
 def test_a_prefill_may_have_text_parts_and_cannot_end_its_turn(tmp_path: Path) -> None:
@@ -60,7 +62,7 @@ def test_variables_reach_the_template(tmp_path: Path) -> None:
 
     assert prompts.prompts[0].text == "False Q: 2+2? Well"
     unused = "spec.model.chatTemplateKwargs: other has no effect, because the chat template does not use it"
-    assert unused in prompts.warnings
+    assert unused in map(str, prompts.warnings)
 
 
 @pytest.mark.parametrize(

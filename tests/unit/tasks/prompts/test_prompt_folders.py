@@ -116,7 +116,7 @@ def test_a_job_is_only_warned_about_files_that_none_of_its_sets_uses(tmp_path: P
         "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
         "evaluation": {"datasets": [{"name": "test", "path": str(tmp_path), "split": "test"}]},
     }
-    assert check_files(JobSpec.model_validate(spec)) == [
+    assert list(map(str, check_files(JobSpec.model_validate(spec)))) == [
         f"spec.dataset.path: files of '{tmp_path}' that are left out: train_2.jsonl; to read them too, rename "
         "train.jsonl to train-0.jsonl"
     ]

@@ -218,7 +218,7 @@ def test_an_answer_may_be_an_entry_of_an_object(tokenizer: PreTrainedTokenizerFa
 def test_already_rendered_chat_gets_a_warning(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
     prompts = render(tokenizer, job(tmp_path, {**ROW, "prompt": "<s>[user]2+2="}, useChatTemplate=False))
     (remark,) = remarks(prompts, {})
-    assert "prompts of the training set contain <s>, which the model reads as text" in remark
+    assert "prompts of the training set contain <s>, which the model reads as text" in str(remark)
 
 
 def test_the_checksum_notices_other_questions_and_accepts_those_of_earlier_releases(
@@ -273,9 +273,11 @@ def test_evaluation_prompts_are_rendered_as_training_prompts_and_left_out_of_tra
     assert text(tokenizer, evaluations["held-out"], 1) == "<s>[system]Add.[user]5+5=?[assistant]"
     assert overlap(train, evaluations["held-out"]) == 2
     assert overlap(evaluations["held-out"], train) == 1
-    assert remarks(train, evaluations) == ["2 of 3 prompts of held-out are also in the training set"]
+    assert list(map(str, remarks(train, evaluations))) == ["2 of 3 prompts of held-out are also in the training set"]
     too_long = replace(train, num_dropped=2)
-    assert remarks(too_long, {}) == ["2 prompts of the training set exceed dataset.maxPromptTokens and are left out"]
+    assert list(map(str, remarks(too_long, {}))) == [
+        "2 prompts of the training set exceed dataset.maxPromptTokens and are left out"
+    ]
 
 
 def with_evaluation(spec: JobSpec, path: str, **dataset: Any) -> JobSpec:
@@ -494,7 +496,7 @@ def test_a_prompt_has_its_row_and_source(tokenizer: PreTrainedTokenizerFast, tmp
     )
     assert (training.prompts[0].answer, training.prompts[0].row) == (row["answer"], row)
     assert (training.prompts[0].source, evaluation["held-out"].prompts[0].source) == ("", "held-out")
-    assert "the reward math cannot judge an answer that is an object" in remarks(training, {})[0]
+    assert "the reward math cannot judge an answer that is an object" in str(remarks(training, {})[0])
 
 
 def test_objects_as_answers_are_refused_only_if_the_reward_can_judge_no_row(tmp_path: Path) -> None:
@@ -502,7 +504,7 @@ def test_objects_as_answers_are_refused_only_if_the_reward_can_judge_no_row(tmp_
     (error,) = refusals(check_files(job(tmp_path, with_object)))
     assert (error.field, "answer.NAME" in error.fix) == ("spec.dataset.answerField", True)
     (warning,) = check_files(job(tmp_path, with_object, {**ROW, "prompt": "2+2="}))
-    assert ("cannot judge an answer" in warning, refusals([warning])) == (True, [])
+    assert ("cannot judge an answer" in str(warning), refusals([warning])) == (True, [])
 
 
 def test_a_few_empty_answers_are_left_out_and_counted(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
@@ -511,8 +513,8 @@ def test_a_few_empty_answers_are_left_out_and_counted(tokenizer: PreTrainedToken
     assert [(prompt.id, prompt.answer) for prompt in prompts.prompts] == [("1", "21"), ("3", False)]
     (remark,) = remarks(prompts, {})
     assert check_files(spec) == [remark]
-    assert remark.startswith("spec.dataset.answerField: 2 rows are left out")
-    assert f"{spec.dataset.path}: row 2" in remark
+    assert str(remark).startswith("spec.dataset.answerField: 2 rows are left out")
+    assert f"{spec.dataset.path}: row 2" in str(remark)
     mostly = job(tmp_path, ROW, {**ROW, "answer": ""}, {**ROW, "answer": None})
     assert "PATH: row 2, column 'answer' is empty, as in 2 of 3 rows" in fault(tokenizer, mostly)
 
@@ -587,7 +589,7 @@ def test_braces_that_would_reach_the_model_are_warned_about(
 ) -> None:
     spec = job(tmp_path, ROW, **dataset)
     assert remarks(render(tokenizer, spec), {}) == check_files(spec)
-    assert [says in warning for warning in check_files(spec)] == ([True] if says else [])
+    assert [says in str(warning) for warning in check_files(spec)] == ([True] if says else [])
 
 
 def test_variables_of_the_job_and_of_a_row_reach_the_chat_template(
@@ -599,12 +601,12 @@ def test_variables_of_the_job_and_of_a_row_reach_the_chat_template(
     spec = job(tmp_path, ROW, *rows_with_variables, chat_template="{{ messages[-1].content }}{{ enable_thinking }}")
     prompts = render(tokenizer, changed(spec, chat_template_kwargs={"enable_thinking": False, "thinks": False}))
     assert [prompt.text for prompt in prompts.prompts] == ["12+9=False", "12+9=True", "12+9=7"]
-    assert remarks(prompts, {}) == [
+    assert list(map(str, remarks(prompts, {}))) == [
         "spec.model.chatTemplateKwargs: thinks has no effect, because the chat template does not use it"
     ]
     assert "tokenize is not a variable" in fault(tokenizer, changed(spec, chat_template_kwargs={"tokenize": True}))
     (warning,) = check_files(job(tmp_path, {**ROW, "enable_thinking": False}))
-    assert "set spec.model.chatTemplateKwargs" in warning
+    assert "set spec.model.chatTemplateKwargs" in str(warning)
 
 
 def test_the_checks_render_prompts_if_asked_to_and_the_tokenizer_is_here(
@@ -621,7 +623,7 @@ def test_the_checks_render_prompts_if_asked_to_and_the_tokenizer_is_here(
 
 def test_a_template_without_the_question_is_warned_about(tmp_path: Path) -> None:
     (warning,) = check_files(job(tmp_path, {**ROW, "body": "Ida has 9."}, promptTemplate="{body}"))
-    assert "does not see the questions in column 'prompt'; add {prompt}" in warning
+    assert "does not see the questions in column 'prompt'; add {prompt}" in str(warning)
 
 
 def test_choices_as_numpy_prints_them_are_not_joined_into_one(tmp_path: Path) -> None:
@@ -633,7 +635,7 @@ def test_choices_as_numpy_prints_them_are_not_joined_into_one(tmp_path: Path) ->
 def test_the_header_of_a_table_that_was_appended_is_named(tmp_path: Path, mark: str) -> None:
     (tmp_path / "a.csv").write_text(f"{mark}Prompt,Answer\nWhat follows a question?,answer\n" * 2, encoding="utf-8")
     (warning,) = check_files(job(tmp_path, path=str(tmp_path / "a.csv")))
-    assert "a.csv: row 2 repeats the header" in warning
+    assert "a.csv: row 2 repeats the header" in str(warning)
 
 
 def test_the_text_of_special_tokens_does_not_hide_a_long_prompt(tmp_path: Path) -> None:

@@ -68,7 +68,7 @@ def test_a_column_gives_each_prompt_its_results_and_counts_the_empty_cells(tmp_p
     rows = [{"prompt": "a", "rate": "3/16"}, {"prompt": "b"}, {"prompt": "c", "rate": 0.5}]
     known = loaded(tmp_path, rows, column="rate", samples=6)
     assert np.array(known.results_for(["3", "2", "1", "other"])).tolist() == [[3, 0, 3, 0], [6, 0, 16, 0]]
-    assert ["1 of 3 prompts have no rate" in each for each in known.warnings] == [True]
+    assert ["1 of 3 prompts have no rate" in str(each) for each in known.warnings] == [True]
 
 
 def test_a_faulty_column_is_named(tmp_path: Path) -> None:
@@ -85,8 +85,8 @@ def test_a_log_gives_the_latest_visits_and_counts_the_prompts_that_it_lacks(tmp_
     assert accepted.tolist() == [*ACCEPTED[:, -2:].sum(axis=1), 0, 0, 0]
     assert samples.tolist() == [16] * 12 + [0] * 3
     *doubts, unmatched = known.warnings
-    assert "3 of 15 prompts have no rate" in unmatched
-    assert ["may count from 0" in each for each in doubts] == [True] * (kind == "table")
+    assert "3 of 15 prompts have no rate" in str(unmatched)
+    assert ["may count from 0" in str(each) for each in doubts] == [True] * (kind == "table")
 
 
 def test_the_log_of_other_prompts_is_refused(tmp_path: Path) -> None:
@@ -124,7 +124,7 @@ def test_ids_that_cannot_be_the_row_numbers_are_refused(tmp_path, ids, cause) ->
 
 
 def test_ids_that_could_count_from_0_or_1_get_a_warning(tmp_path) -> None:
-    assert "may count from 0" in loaded(tmp_path, questions(range(6)), path=table(tmp_path, [2, 4])).warnings[0]
+    assert "may count from 0" in str(loaded(tmp_path, questions(range(6)), path=table(tmp_path, [2, 4])).warnings[0])
 
 
 def test_questions_match_in_a_table_and_under_another_system_message(tmp_path) -> None:
@@ -171,4 +171,4 @@ def test_a_part_of_a_longer_question_is_no_match(logged, keys) -> None:
 def test_row_numbers_get_a_warning_if_a_column_has_the_same_ids_for_other_rows(tmp_path, ids, is_doubtful) -> None:
     rows = [row | {"id": each} for row, each in zip(questions(range(6)), ids, strict=True)]
     warnings = loaded(tmp_path, rows, path=table(tmp_path, range(1, 7))).warnings
-    assert ["set dataset.idField: id" in each for each in warnings] == [True] * is_doubtful
+    assert ["set dataset.idField: id" in str(each) for each in warnings] == [True] * is_doubtful

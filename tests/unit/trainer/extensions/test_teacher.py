@@ -15,7 +15,7 @@ from end_tokens import PAIRS, verdict, write_qwen
 from safetensors.torch import load_file, save_file
 from transformers import AutoTokenizer
 
-from gvm_api.errors import InvalidInputError
+from gvm_api.errors import InvalidInputError, SpecError
 from gvm_api.outages import policy
 from gvm_api.spec import JobSpec
 from gvm_checks.dry_run.findings import Request
@@ -81,7 +81,7 @@ def test_a_teacher_that_cannot_score_the_policy_is_refused_with_the_cause(tokeni
 
 def test_a_stop_token_that_only_the_teacher_has_gets_a_warning(tokenizer, tmp_path):
     (warning,) = check_loaded_teacher(edited(tmp_path, "generation_config.json", eos_token_id=[1, 2]), tokenizer)
-    assert "also stops at '<|user|>'" in warning
+    assert "also stops at '<|user|>'" in str(warning)
 
 
 @pytest.mark.parametrize(("student", "teacher", "says"), PAIRS)
@@ -107,9 +107,9 @@ def test_missing_weights_are_refused_by_the_learner_and_by_validate(tmp_path, re
     with pytest.raises(ValueError, match=says):
         load_pretrained(spec.teacher_model, str(file.parent), dtype=torch.float32)
     try_weights(request, findings.append)
-    assert findings[-1].kind == "problem"
-    assert findings[-1].text.field == "spec.algorithm.teacher.path"
-    assert re.search(says, findings[-1].text)
+    assert isinstance(findings[-1], SpecError)
+    assert findings[-1].field == "spec.algorithm.teacher.path"
+    assert re.search(says, str(findings[-1]))
 
 
 @torch.no_grad()
@@ -135,7 +135,7 @@ def test_another_chat_template_gets_a_warning(tokenizer, tmp_path):
     spec = edited(tmp_path, "config.json")
     (tmp_path / "teacher/chat_template.jinja").write_text("{{ messages[0].content }}=")
     (warning,) = check_loaded_teacher(spec, tokenizer)
-    assert "another chat template" in warning
+    assert "another chat template" in str(warning)
 
 
 @pytest.mark.parametrize(

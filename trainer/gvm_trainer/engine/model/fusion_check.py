@@ -7,6 +7,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import LearnerSpec
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.fusion import Fusion
@@ -28,7 +29,7 @@ def checked_fusion(
     device: torch.device,
     *,
     shares_prefixes: bool,
-    warn: Callable[[str], None],
+    warn: Callable[[SpecProblem], None],
 ) -> Fusion | None:
     """None if compiling does not work. Ranks need not agree on that, because compiled code has no collectives."""
     fusion = Fusion(policy)
@@ -37,7 +38,7 @@ def checked_fusion(
     else:
         fault = fusion_fault(fusion, device, max_tokens=learner.micro_batch_tokens, shares_prefixes=shares_prefixes)
     if fault:
-        warn(f"the learner is not compiled, which makes it slower, because {fault}")
+        warn(SpecProblem("", f"the learner is not compiled, which makes it slower, because {fault}"))
     return None if fault else fusion
 
 

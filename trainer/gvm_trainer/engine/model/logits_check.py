@@ -20,7 +20,7 @@ _SHARE_OF_SPREAD = 0.03
 
 
 @torch.no_grad()
-def check_logits(module: TokenLogprobs, device: torch.device, dtype: torch.dtype) -> list[str]:
+def check_logits(module: TokenLogprobs, device: torch.device, dtype: torch.dtype) -> list[SpecProblem]:
     """Compare the two on made-up tokens, and return a warning if that is impossible. All ranks must call this.
 
     Both run the decoder with the same arguments, so its rounding errors do not count as a difference.

@@ -6,7 +6,7 @@ from typing import Any
 from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConfig
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_NAMES
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.model_size import layer_configs
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_folder import base_of, check_folder, check_positions
@@ -22,7 +22,7 @@ logging.getLogger("transformers.configuration_utils").addFilter(
 )
 
 
-def check_model(spec: JobSpec, *, folder: str | None = None) -> list[str]:
+def check_model(spec: JobSpec, *, folder: str | None = None) -> list[SpecProblem]:
     """Check that the model's configuration can be read and supports the job's settings. Returns any remarks.
 
     `folder` contains the configuration, if the model has been downloaded.

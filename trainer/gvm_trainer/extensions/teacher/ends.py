@@ -8,7 +8,7 @@ from collections.abc import Sequence, Set
 
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.tokenizer import configured_end_tokens, end_of_response, end_of_turn, stop_tokens
 
@@ -25,7 +25,7 @@ def check_ends(
     teacher: str,
     stops: Set[int],
     chat: Sequence[int],
-) -> list[str]:
+) -> list[SpecProblem]:
     """Check that policy and teacher end a response alike, and return the warnings.
 
     Args:
@@ -62,13 +62,20 @@ def check_ends(
     configured_ends = configured_end_tokens(folder, "config.json")
     if turn_end is not None and turn_end != taught and configured_ends and turn_end not in configured_ends:
         warnings.append(
-            f"{field}: {teacher} ends a response with {name(turn_end)!r}, which is not an eos_token_id in the "
-            "policy's config.json. "
-            f"If the policy was not trained to write it, {_GROWTH}; renaming the token does not replace fine-tuning"
+            SpecProblem(
+                field,
+                f"{teacher} ends a response with {name(turn_end)!r}, which is not an eos_token_id in the "
+                "policy's config.json. "
+                f"If the policy was not trained to write it, {_GROWTH}",
+                "renaming the token does not replace fine-tuning",
+            )
         )
     if unmatched := stops - policy_stops - {end_of_turn(tokenizer, spec.dataset), *spec.rollout.stop_token_ids}:
         warnings.append(
-            f"{field}: {teacher} also stops at {name(min(unmatched))!r}, but the policy's responses go on after it; "
-            f"add {sorted(unmatched)} to spec.rollout.stopTokenIds"
+            SpecProblem(
+                field,
+                f"{teacher} also stops at {name(min(unmatched))!r}, but the policy's responses go on after it",
+                f"add {sorted(unmatched)} to spec.rollout.stopTokenIds",
+            )
         )
     return warnings

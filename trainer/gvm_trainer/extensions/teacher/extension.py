@@ -47,7 +47,7 @@ class Distillation(Extension):
         if batch.iteration == 1 and updates and not updates[0][1].is_skipped:
             num_vocab = self._engine.policy.model.config.get_text_config().vocab_size
             if warning := noise_warning(means[0]["teacher_kl"], means[0]["entropy"], num_vocab=num_vocab):
-                self._warn(warning)
+                self._warn(str(warning))
         kl = float(np.mean([mean["teacher_kl"] for mean in means])) if means else None
         num_scored = trained.work.trained
         if self._server is not None:  # vLLM does not use its prefix cache when it scores a prompt
@@ -85,7 +85,7 @@ def _size_ratio(teacher: TeacherSpec, engine: Engine) -> float:
     return teacher_size / policy_size
 
 
-def noise_warning(teacher_kl: float, entropy: float, *, num_vocab: int) -> str | None:
+def noise_warning(teacher_kl: float, entropy: float, *, num_vocab: int) -> SpecProblem | None:
     """A warning if the teacher predicts a trained policy's tokens about as badly as a uniform distribution does."""
     cross_entropy, uniform = teacher_kl + entropy, math.log(num_vocab)
     if cross_entropy < 0.9 * uniform or entropy > 0.5 * uniform:

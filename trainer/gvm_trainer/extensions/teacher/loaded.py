@@ -7,6 +7,7 @@ import torch
 from torch import Tensor, nn
 from transformers import PreTrainedTokenizerBase
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host.model_folder import check_teacher_config
@@ -71,7 +72,7 @@ class TeacherHook(ForwardHook):
         return {"divergence": self._teacher.read(batch, num_parts=self._policy.num_head_parts(batch))}
 
 
-def check_loaded_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:
+def check_loaded_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[SpecProblem]:
     """Check the teacher in `path`, if the job has one, before its weights are read, and return the warnings.
 
     Raises:

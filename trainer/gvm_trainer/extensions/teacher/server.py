@@ -12,7 +12,7 @@ import httpx2
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import InvalidInputError
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.outages import Transient, of_response
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TEACHER_API_KEY
@@ -73,7 +73,7 @@ class TeacherServer:
         if not self._service.has_worked:
             await self.check()
 
-    async def check(self) -> list[str]:
+    async def check(self) -> list[SpecProblem]:
         """Find the teacher's name, check its length, vocabulary and end tokens, and return the warnings."""
         served = {model["id"]: model for model in await self._ask("/v1/models", None, "data")}
         if self._model is None and len(served) == 1:
@@ -151,7 +151,7 @@ class TeacherServer:
                 OTHER_VOCABULARY,
             )
 
-    async def _check_ends(self) -> list[str]:
+    async def _check_ends(self) -> list[SpecProblem]:
         """Check the end tokens. A server does not list its stop tokens, so it is forced to generate each candidate."""
         tokenizer, teacher = self._tokenizer, str(self._model)
         body = {"messages": CONVERSATION, "add_generation_prompt": False}
@@ -165,8 +165,12 @@ class TeacherServer:
         if not chat and tokenizer.chat_template:
             version = await self._ask("/version", None, "version", otherwise="of an unknown version")
             warnings.append(
-                f"{_FIELD}: {teacher} (vLLM {line(str(version))}) does not tokenise a chat, so its end of a "
-                "turn was not checked; serve it with its chat template, or watch the length of the responses"
+                SpecProblem(
+                    _FIELD,
+                    f"{teacher} (vLLM {line(str(version))}) does not tokenise a chat, so its end of a "
+                    "turn was not checked",
+                    "serve it with its chat template, or watch the length of the responses",
+                )
             )
         return warnings
 

@@ -3,7 +3,7 @@
 from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER
 from gvm_tasks.prompts.tokenizer import stop_tokens
@@ -14,7 +14,7 @@ OTHER_VOCABULARY = "it scores the policy's own tokens, so choose a teacher with 
 
 def check_tokens(
     spec: JobSpec, student: PreTrainedTokenizerBase, teacher: PreTrainedTokenizerBase, *, folders: tuple[str, str]
-) -> list[str]:
+) -> list[SpecProblem]:
     """Compare the policy's tokenizer with the teacher's, and return the warnings.
 
     `folders` hold the configurations of the policy and of the teacher, or of an adapter's model.
@@ -45,8 +45,11 @@ def check_tokens(
     warnings = check_ends(spec, student, folders[0], field=field, teacher=name, stops=stops, chat=_chat(teacher))
     if spec.dataset.use_chat_template and _prompt(student, spec) != _prompt(teacher, spec):
         warnings.append(
-            f"{field}: {name} has another chat template than the policy, but reads prompts in the policy's format; "
-            "check its accuracy with that template (gvm eval with model.chatTemplate set)"
+            SpecProblem(
+                field,
+                f"{name} has another chat template than the policy, but reads prompts in the policy's format",
+                "check its accuracy with that template (gvm eval with model.chatTemplate set)",
+            )
         )
     return warnings
 

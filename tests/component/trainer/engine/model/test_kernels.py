@@ -33,14 +33,14 @@ def install(tmp_path, monkeypatch):
 
 
 def test_only_linear_attention_on_a_gpu_gets_the_warning(install):
-    assert "fla-core is not installed" in kernels.kernel_warning(QWEN3_5, GPU)
+    assert "fla-core is not installed" in str(kernels.kernel_warning(QWEN3_5, GPU))
     assert kernels.kernel_warning(QWEN3_5, CPU) is None
     assert kernels.kernel_warning(AutoConfig.for_model("qwen3"), GPU) is None
 
 
 def test_kernels_that_cannot_be_imported_count_as_missing(install):
     install("raise RuntimeError('no driver')")
-    assert "cannot be imported (RuntimeError: no driver)" in kernels.kernel_warning(QWEN3_5, GPU)
+    assert "cannot be imported (RuntimeError: no driver)" in str(kernels.kernel_warning(QWEN3_5, GPU))
 
 
 def test_installed_kernels_get_no_warning(install):

@@ -64,11 +64,11 @@ def test_an_unknown_scale_or_cap_is_an_error(change, has_adapter, dtype):
 
 def test_a_scale_that_only_transformers_ignores_is_a_warning():
     (warning,) = check(model_of("llama", torch.float32, logit_scale=0.5))
-    assert "transformers ignores the scale or cap" in warning
+    assert "transformers ignores the scale or cap" in str(warning)
 
 
 def test_a_forward_that_cannot_be_called_so_is_a_warning():
     model = model_of("llama", torch.float32)
     model.forward = lambda: None
     (warning,) = check(model)
-    assert "cannot compare its log-probabilities with those of LlamaForCausalLM" in warning
+    assert "cannot compare its log-probabilities with those of LlamaForCausalLM" in str(warning)
