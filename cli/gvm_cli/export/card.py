@@ -23,7 +23,7 @@ from gvm_runs.figures.evaluations import change, code_change, scores_of, scoring
 from gvm_runs.figures.intervals import score_text
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.sft import score_before_sft, sft_summary, start_label
-from gvm_runs.figures.summary import unchanged_message
+from gvm_runs.figures.summary import unchanged_and_why
 from gvm_runs.history import Switch, changes_text
 from gvm_runs.inputs import RunInputs, SourceJob
 from gvm_runs.models import ChosenModel
@@ -114,7 +114,7 @@ def model_card(
 def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> list[str]:
     """The findings that the run had when it wrote the chosen model, except a doubt that a collapse has settled."""
     until = _records_until(lines, chosen)
-    verdict = unchanged_message(until).partition(":")[0]
+    verdict, _ = unchanged_and_why(until) or ("", "")
     unchanged = [f"{verdict[0].upper()}{verdict[1:]}."] if verdict else []
     settled = REWARD_FALLING if GoodModels(spec, lines).collapse else None
     return [*unchanged, *(finding.public_text for finding in findings(spec, until) if finding.reason != settled)]

@@ -18,6 +18,8 @@ _ROLES = {
     conditions.ALLOCATOR_READY: names.ALLOCATOR,
     conditions.LEARNER_RUNNING: names.LEARNER,
 }
+_OOM_KILLED = "OOMKilled"
+"""The kubelet's reason for a container that has used too much memory."""
 _SLOW = timedelta(minutes=5)
 _NEW = timedelta(seconds=30)
 
@@ -40,7 +42,7 @@ _HINTS = {
     "FailedCreate": "change spec.{role} as the message says ({how}), or ask for more quota",
     "Unschedulable": "add or free nodes, lower spec.{role}.resources, or check nodeSelector, tolerations and affinity, "
     "also in the operator's jobDefaults. Pods that share a claim without ReadWriteMany must fit on one node; {how}",
-    "OOMKilled": _OUT_OF_MEMORY,
+    _OOM_KILLED: _OUT_OF_MEMORY,
     "Evicted": "its node ran out of memory or disk: raise spec.{role}.resources.requests",
     "StorageUnusable": "free space or enlarge the claim. If the pods' user may not write to it, as is usual on NFS, "
     "set securityContext.runAsUser of learner and allocator to its owner; {how}",
@@ -90,8 +92,7 @@ def is_bad(condition: Condition) -> bool:
 
 
 def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
-    # Also as the cause of a CrashLoopBackOff, or of the attempt before.
-    if "OOMKilled" in condition.message and (is_bad(condition) or condition.reason == "Starting"):
+    if _ran_out_of_memory(condition, status):
         return _OUT_OF_MEMORY
     if is_bad(condition):
         if condition.reason == "Unschedulable" and re.search("persistent ?volume", condition.message, re.IGNORECASE):
@@ -104,6 +105,17 @@ def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
     if status.role(_ROLES[condition.type]).ready == 0:
         return f"no pod is ready yet; see kubectl get events -n {{namespace}} and {_LOGS}"
     return f"see what it waits for: {_LOGS}" if condition.type == conditions.LEARNER_RUNNING else ""
+
+
+def _ran_out_of_memory(condition: Condition, status: JobStatus) -> bool:
+    """Whether that lies behind another reason. The status records a learner's end, but only quotes that of others."""
+    failure = status.last_failure
+    ended = (failure.attempt, failure.reason) if failure else None
+    if condition.reason == "BackoffLimitExceeded":
+        return ended == (status.restarts, _OOM_KILLED)
+    if (condition.type, condition.reason) == (conditions.LEARNER_RUNNING, "Starting"):
+        return ended == (status.restarts - 1, _OOM_KILLED)
+    return is_bad(condition) and _OOM_KILLED in condition.message
 
 
 def _words(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[str, Any]:

@@ -14,7 +14,7 @@ import typer
 from gvm_api import names
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL, JobStatus
+from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_cli.cluster_job import ClusterJob
 from gvm_cli.status.hints import next_steps
 from gvm_cli.status.view import read_status
@@ -22,7 +22,7 @@ from gvm_cli.terminal import printable
 from gvm_cli.trials.running import Outcome
 from gvm_operator.children.site import RUN_DIR
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision import dead_ends
+from gvm_operator.decision import claims, dead_ends
 from gvm_operator.decision.conditions import ROLLOUT_READY
 
 _OPERATOR_SECONDS = 60.0
@@ -108,13 +108,19 @@ def _failure(name: str, status: JobStatus, *, waited: float, timeout: float) -> 
 
 
 def _subject(status: JobStatus) -> str:
-    """What keeps the job from running. The scheduler's reason does not tell a missing volume from a missing node."""
-    if any(c.reason == "StorageUnusable" or "persistentvolumeclaim" in c.message.lower() for c in status.conditions):
+    """What keeps the job from running."""
+    if any(map(_is_about_a_volume, status.conditions)):
         return "volume"
     unmet = [condition for condition in status.conditions if condition.status != "True"]
     causes = [condition for condition in unmet if condition.reason in _BLOCKED][:1] or unmet
     waits_for_servers = status.phase not in TERMINAL and any(cause.type == ROLLOUT_READY for cause in causes)
     return names.ROLLOUT if waits_for_servers else ""
+
+
+def _is_about_a_volume(condition: Condition) -> bool:
+    if condition.reason in ("Unschedulable", "FailedMount", dead_ends.REFUSED):  # only Kubernetes' words tell
+        return "persistentvolumeclaim" in condition.message.lower()
+    return condition.reason in ("StorageUnusable", "ClaimDeleted", *claims.REASONS)
 
 
 def _timed_out(status: JobStatus, timeout: float) -> SpecProblem:

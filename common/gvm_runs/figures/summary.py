@@ -35,13 +35,18 @@ def tool_trouble(line: IterationRecord) -> str:
 
 def unchanged_message(lines: Sequence[IterationRecord]) -> str:
     """A message that no update of the run had a gradient, and why. Empty if one had, or if that was not recorded."""
+    return ": ".join(unchanged_and_why(lines) or ())
+
+
+def unchanged_and_why(lines: Sequence[IterationRecord]) -> tuple[str, str] | None:
+    """The verdict and the cause in an `unchanged_message`."""
     trained = [line for line in lines if line.iteration > 0]
     if {line.grad_norm for line in trained} - {None} == {0} and trained[0].iteration == 1:
         since = " since SFT" if lines[0].sft else ""
-        return f"{UNMOVED}{since}, apart from any weight decay: the gradient of every update was 0"
+        return f"{UNMOVED}{since}, apart from any weight decay", "the gradient of every update was 0"
     if not trained or trained[-1].step != 0:
-        return ""
-    return f"{UNCHANGED_SINCE_SFT if lines[0].sft else UNCHANGED}: {why_unchanged(trained)}"
+        return None
+    return UNCHANGED_SINCE_SFT if lines[0].sft else UNCHANGED, why_unchanged(trained)
 
 
 def why_unchanged(lines: Sequence[IterationRecord]) -> str:

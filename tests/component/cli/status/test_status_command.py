@@ -22,7 +22,7 @@ import yaml
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
-from gvm_api.status import Condition, JobProgress, JobStatus, Phase, RoleStatus
+from gvm_api.status import Condition, JobProgress, JobStatus, LearnerFailure, Phase, RoleStatus
 from gvm_cli.main import app
 from gvm_cli.status.hints import next_steps
 from gvm_cli.status.view import detail, read_status, table
@@ -361,7 +361,6 @@ HINTS = [
     ("RolloutReady", "ImagePullBackOff", "", "Secret in imagePullSecrets must exist in namespace red"),
     ("RolloutReady", "CrashLoopBackOff", "", "component=rollout --tail=50 --previous"),
     ("RolloutReady", "CrashLoopBackOff", "pod x: OOMKilled, exit code 137", "spec.rollout.resources.limits.memory"),
-    ("Failed", "BackoffLimitExceeded", "pod x: OOMKilled, exit code 137", "spec.learner.resources.limits.memory"),
     ("Failed", "StartupDeadlineExceeded", "pod sums-rollout-x: OOMKilled", "spec.rollout.resources.limits.memory"),
     ("RolloutReady", "Unschedulable", "0/9 nodes: Insufficient nvidia.com/gpu", "lower spec.rollout.resources"),
     ("AllocatorReady", "Unschedulable", "unbound immediate PersistentVolumeClaims", "kubectl describe pvc -n red"),
@@ -387,6 +386,20 @@ def test_the_end_of_a_failed_job_names_the_last_attempt_s_logs() -> None:
     assert list(next_steps(job(), status, NOW)) == [
         "Failed: see the last attempt: kubectl logs -n red job/sums-learner-2"
     ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "attempt", "is_blamed"),
+    [
+        ("Failed", "BackoffLimitExceeded", 2, True),
+        ("LearnerRunning", "Starting", 1, True),
+        ("LearnerRunning", "Starting", 0, False),
+    ],
+)
+def test_memory_is_blamed_by_the_record_of_the_last_attempt(kind, reason, attempt, is_blamed) -> None:
+    failure = LearnerFailure(attempt=attempt, time="2026-03-02T12:00:00Z", reason="OOMKilled")
+    status = troubled(condition(kind, reason, "")).model_copy(update={"last_failure": failure})
+    assert ("spec.learner.resources.limits.memory" in "".join(next_steps(job(), status, NOW))) == is_blamed
 
 
 def test_conditions_with_the_same_next_step_share_a_line() -> None:

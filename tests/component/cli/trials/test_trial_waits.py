@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 from cluster_in_memory import FakeCluster, FakeOperator, new_job, new_pod
 
+from gvm_api.status import Condition, JobStatus
 from gvm_cli.trials import in_cluster
 
 NO_NODE = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
@@ -69,6 +70,20 @@ def test_transient_wait_times_out_with_its_cause_and_the_configured_limit(policy
     assert "Insufficient nvidia.com/gpu" in str(outcome.failure)
     assert "add or free nodes" in outcome.hints[0]
     assert "activeDeadlineSeconds" not in f"{outcome.failure} {outcome.hints}"
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "message", "subject"),
+    [
+        ("LearnerRunning", "ProvisioningFailed", "", "volume"),
+        ("LearnerRunning", "Unschedulable", "pod has unbound immediate PersistentVolumeClaims", "volume"),
+        ("LearnerRunning", "Unschedulable", "Insufficient nvidia.com/gpu", ""),
+        ("Accepted", "Accepted", "the spec is valid, but spec.code.volume.persistentVolumeClaim has no effect", ""),
+    ],
+)
+def test_the_volume_is_blamed_by_a_reason_or_by_the_scheduler(kind, reason, message, subject):
+    condition = Condition(type=kind, status="False", reason=reason, message=message, last_transition_time="")
+    assert in_cluster._subject(JobStatus(conditions=(condition,))) == subject
 
 
 def test_the_progress_of_a_trial_counts_no_iterations(capsys):
