@@ -42,16 +42,16 @@ async def ours(
     url: str,
     tokenizer: PreTrainedTokenizerBase,
     prompts: Sequence[Prompt],
-    width: int,
+    group_size: int,
     max_tokens: int,
     seed: int,
 ) -> float:
     """Tokens per second, including the conversion to text."""
     begun = time.perf_counter()
     requests = {
-        SampleRequest(token_ids=prompt.token_ids, seed=seed + width * i + k): prompt
+        SampleRequest(token_ids=prompt.token_ids, seed=seed + group_size * i + k): prompt
         for i, prompt in enumerate(prompts)
-        for k in range(width)
+        for k in range(group_size)
     }
     text, lengths = ResponseText(tokenizer, RewardSpec()), []
     params = SamplingParams(max_tokens=max_tokens)
@@ -64,7 +64,7 @@ async def ours(
 
 
 async def peer(
-    http: httpx2.AsyncClient, url: str, prompts: Sequence[Prompt], width: int, max_tokens: int, seed: int
+    http: httpx2.AsyncClient, url: str, prompts: Sequence[Prompt], group_size: int, max_tokens: int, seed: int
 ) -> float:
     """Tokens per second for lists of prompts, all calls at once."""
     begun = time.perf_counter()
@@ -74,7 +74,7 @@ async def peer(
             json={
                 "model": "policy",
                 "prompt": [list(p.token_ids) for p in prompts[first : first + PROMPTS_PER_CALL]],
-                "n": width,
+                "n": group_size,
                 "max_tokens": max_tokens,
                 "temperature": 1.0,
                 "seed": seed + first,
@@ -90,7 +90,7 @@ async def peer(
 
 
 async def compare(
-    url: str, tokenizer: PreTrainedTokenizerBase, prompts: Sequence[Prompt], width: int, options: Any
+    url: str, tokenizer: PreTrainedTokenizerBase, prompts: Sequence[Prompt], group_size: int, options: Any
 ) -> Any:
     """Measure both in turn, each one first equally often. The first round only warms up the server."""
     rates: dict[str, list[float]] = {"ours": [], "peer": []}
@@ -100,16 +100,16 @@ async def compare(
             for name in order:
                 seed = 10_000 * (repeat + 1)
                 rate = (
-                    await ours(http, url, tokenizer, prompts, width, options.max_tokens, seed)
+                    await ours(http, url, tokenizer, prompts, group_size, options.max_tokens, seed)
                     if name == "ours"
-                    else await peer(http, url, prompts, width, options.max_tokens, seed)
+                    else await peer(http, url, prompts, group_size, options.max_tokens, seed)
                 )
                 if repeat:
                     rates[name].append(rate)
     ratios = [our_rate / peer_rate for our_rate, peer_rate in zip(rates["ours"], rates["peer"], strict=True)]
     return {
         "prompts": len(prompts),
-        "samples_per_prompt": width,
+        "samples_per_prompt": group_size,
         "ours_tokens_per_second": spread(rates["ours"]),
         "peer_tokens_per_second": spread(rates["peer"]),
         "ratio": spread(ratios),
@@ -130,7 +130,9 @@ def main() -> None:
         tempfile.TemporaryDirectory() as scratch,
         rollout_server(job, Path(scratch) / "server.log", options.device) as url,
     ):
-        shapes = [asyncio.run(compare(url, tokenizer, training.prompts[:n], width, options)) for n, width in SHAPES]
+        shapes = [
+            asyncio.run(compare(url, tokenizer, training.prompts[:n], group_size, options)) for n, group_size in SHAPES
+        ]
     result = {
         "benchmark": "sampling",
         "peer": f"vLLM /v1/completions, {PROMPTS_PER_CALL} prompts a call, all calls at once",

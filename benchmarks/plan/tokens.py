@@ -13,7 +13,7 @@ from transformers import AutoTokenizer
 from gvm_api import yaml_format
 from gvm_api.job_file.overrides import apply_overrides
 from gvm_api.load import load_job
-from gvm_api.selection import usual_width
+from gvm_api.selection import usual_group_size
 from gvm_api.spec import JobSpec
 from gvm_checks.model_configuration import read_configuration
 from gvm_checks.plan.model_shape import model_shape
@@ -59,7 +59,7 @@ def counted_and_planned(spec: JobSpec, run_dir: Path) -> tuple[float, float]:
     lines = map(json.loads, (run_dir / "metrics.jsonl").read_text().splitlines())
     iterations = [line for line in lines if line["iteration"]]
     size = spec.allocation.samples_per_prompt
-    num_sampled = len(iterations) * spec.algorithm.prompts_per_iteration * size / usual_width(spec, size)
+    num_sampled = len(iterations) * spec.algorithm.prompts_per_iteration * size / usual_group_size(spec, size)
     assumed = Assumptions(
         prompt_tokens=round(sum(line["tokens_prompt_main"] for line in iterations) / num_sampled),
         response_tokens=round(sum(line["response_tokens_mean"] for line in iterations) / len(iterations)),

@@ -145,15 +145,17 @@ def main() -> None:
     tokenizer, model = AutoTokenizer.from_pretrained(spec.model.path), Llama(spec)
     pool, ends = load_prompts(spec, tokenizer)[0].prompts, end_tokens(tokenizer, spec.rollout.stop)
     optimizer = torch.optim.Adam(model.parameters, spec.learner.learning_rate, eps=spec.learner.adam_epsilon)
-    generator, width = np.random.default_rng(spec.algorithm.seed), round(spec.allocation.samples_per_prompt)
+    generator, group_size = np.random.default_rng(spec.algorithm.seed), round(spec.allocation.samples_per_prompt)
     for _ in range(spec.algorithm.max_iterations):
         began = time.perf_counter()
-        chosen = [pool[int(i)] for i in generator.choice(len(pool), spec.algorithm.prompts_per_iteration).repeat(width)]
+        chosen = [
+            pool[int(i)] for i in generator.choice(len(pool), spec.algorithm.prompts_per_iteration).repeat(group_size)
+        ]
         prompts = [list(prompt.token_ids) for prompt in chosen]
         responses = model.sample(prompts, spec.rollout.max_response_tokens, ends)
         texts = tokenizer.batch_decode(responses)
         is_right = [r[-1] in ends and t.strip() == p.answer for r, t, p in zip(responses, texts, chosen, strict=True)]
-        rewards = np.reshape(is_right, (-1, width)).astype(float)
+        rewards = np.reshape(is_right, (-1, group_size)).astype(float)
         advantages = (rewards - rewards.mean(1, keepdims=True)) / (rewards.std(1, ddof=1, keepdims=True) + 1e-6)
         if len(kept := np.flatnonzero(advantages)):
             weights = (advantages.flatten()[kept] / len(prompts)).tolist()

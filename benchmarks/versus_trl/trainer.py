@@ -134,8 +134,8 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *,
             no pass for the old log-probabilities.
     """
     algorithm, learner, updates = spec.algorithm, spec.learner, spec.algorithm.updates_per_iteration
-    width = round(spec.allocation.samples_per_prompt)
-    mini_batch = algorithm.prompts_per_iteration * width // updates
+    group_size = round(spec.allocation.samples_per_prompt)
+    mini_batch = algorithm.prompts_per_iteration * group_size // updates
     if micro_batches < 1 or mini_batch % micro_batches:
         sys.exit(f"--micro-batches is {micro_batches}; use a divisor of the {mini_batch} samples of an update")
     on_gpu = learner.resources.num_gpus > 0
@@ -150,7 +150,7 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *,
         max_steps=iterations * updates,
         per_device_train_batch_size=mini_batch // micro_batches,
         gradient_accumulation_steps=micro_batches,
-        num_generations=width,
+        num_generations=group_size,
         steps_per_generation=micro_batches if on_policy else updates * micro_batches,
         max_completion_length=spec.rollout.max_response_tokens,
         generation_kwargs={"eos_token_id": ends} if spec.rollout.stop else None,

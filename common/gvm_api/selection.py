@@ -21,20 +21,22 @@ def broad_weight[Rates: Any](priority: Rates, typical: float) -> Rates:
     return cast("Rates", 1.0 / (1.0 + (_HALF_CHANCE * typical / priority) ** _STEEPNESS))
 
 
-def selected_width(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec, *, asked: int = 1) -> int:
+def selected_group_size(
+    estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec, *, asked: int = 1
+) -> int:
     """Samples of each prompt that gvm_auto chooses: as few as the algorithm and the budget allow.
 
     Args:
         estimator: groups need several samples.
         mean_size: the budget per considered prompt.
         allocation: its minSamples and maxSamples are the limits.
-        asked: the width at which sharing a prefill pays best.
+        asked: the group size at which sharing a prefill pays best.
     """
     needed = max(GROUP if estimator == "rloo" else 1, math.ceil(round(mean_size, 6)), allocation.min_samples, asked)
     return min(needed, allocation.max_samples)
 
 
-def usual_width(spec: JobSpec, mean_size: float) -> int:
+def usual_group_size(spec: JobSpec, mean_size: float) -> int:
     """Roughly how many samples a prompt gets in an iteration, if it gets any."""
     allocation, algorithm = spec.allocation, spec.algorithm
     if allocation.samples_every_prompt:
@@ -43,7 +45,7 @@ def usual_width(spec: JobSpec, mean_size: float) -> int:
     asked = 1
     if estimator == "baseline" and allocation.selects:  # long responses always vary
         asked = GROUP if spec.rollout.max_response_tokens > SHORT_RESPONSE_TOKENS else 2
-    return selected_width(estimator, mean_size, allocation, asked=asked)
+    return selected_group_size(estimator, mean_size, allocation, asked=asked)
 
 
 def num_stages(allocation: AllocationSpec) -> int:

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.job_file.reward_use import undefined_correctness
-from gvm_api.selection import usual_width
+from gvm_api.selection import usual_group_size
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_checks.dry_run.episodes import REASONING, Attempt, replies
@@ -212,7 +212,7 @@ def with_only_part(reward: RewardSpec, at: int) -> RewardSpec:
 def _group_size(spec: JobSpec, example: Example) -> int:
     """The number of responses that a run samples for such a prompt."""
     if example.is_for_training:
-        return usual_width(spec, spec.allocation.samples_per_prompt)
+        return usual_group_size(spec, spec.allocation.samples_per_prompt)
     return next(data.samples for data in spec.evaluation.datasets if data.name == example.prompt.source)
 
 

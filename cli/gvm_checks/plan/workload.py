@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from gvm_api.gpu_time.lengths import assumed_lengths
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
-from gvm_api.selection import num_stages, usual_width
+from gvm_api.selection import num_stages, usual_group_size
 from gvm_api.spec import JobSpec
 from gvm_checks.plan.learner import num_trained
 from gvm_checks.plan.model_shape import ModelShape
@@ -120,10 +120,10 @@ def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float
     # The paper's code draws its pilot in addition to the budget.
     discards_pilot = spec.pilot_reuse == "discard" and allocation.parity != "reference"
     kept = max(0.0, 1 - allocation.pilot_samples / mean_size) if discards_pilot else 1.0
-    width = usual_width(spec, kept * mean_size)
+    group_size = usual_group_size(spec, kept * mean_size)
     all_accepted, all_rejected = (
-        _unanimous_probability(spec, accept_rate, width),
-        _unanimous_probability(spec, 1 - accept_rate, width),
+        _unanimous_probability(spec, accept_rate, group_size),
+        _unanimous_probability(spec, 1 - accept_rate, group_size),
     )
     if algorithm.family == "raft":
         return kept * accept_rate
@@ -136,16 +136,16 @@ def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float
 def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
     """Mean number of a prompt's samples that are trained on, if any is. RAFT only takes the accepted ones."""
     discards_pilot = spec.pilot_reuse == "discard" and spec.allocation.parity != "reference"
-    width = usual_width(spec, mean_size - discards_pilot * spec.allocation.pilot_samples)
+    group_size = usual_group_size(spec, mean_size - discards_pilot * spec.allocation.pilot_samples)
     if spec.algorithm.family != "raft" or spec.algorithm.trains_on_every_sample:
-        return width
-    return width * accept_rate / (1 - _unanimous_probability(spec, 1 - accept_rate, width))
+        return group_size
+    return group_size * accept_rate / (1 - _unanimous_probability(spec, 1 - accept_rate, group_size))
 
 
-def _unanimous_probability(spec: JobSpec, rate: float, width: int) -> float:
+def _unanimous_probability(spec: JobSpec, rate: float, group_size: int) -> float:
     """Probability that all samples of a prompt get the verdict whose mean rate is given."""
     concentration = _RANDOM_PROMPTS if spec.allocation.samples_every_prompt else _CHOSEN_PROMPTS
-    return math.prod((concentration * rate + drawn) / (concentration + drawn) for drawn in range(width))
+    return math.prod((concentration * rate + drawn) / (concentration + drawn) for drawn in range(group_size))
 
 
 def _num_replayed(spec: JobSpec, num_samples: int, mean_size: float, accept_rate: float) -> float:
@@ -155,7 +155,7 @@ def _num_replayed(spec: JobSpec, num_samples: int, mean_size: float, accept_rate
     # The tuner only replays if a prompt's accepted responses are nearly the same, which long ones never are.
     if not limit or replay.responses_per_iteration is None:
         return 0.0
-    width = usual_width(spec, mean_size)
-    num_solved = num_samples / width * (1 - _unanimous_probability(spec, 1 - accept_rate, width))
+    group_size = usual_group_size(spec, mean_size)
+    num_solved = num_samples / group_size * (1 - _unanimous_probability(spec, 1 - accept_rate, group_size))
     iterations = range(min(num_iterations, 10_000))  # enough for an average
     return sum(min(limit, num_solved * min(done, replay.max_age)) for done in iterations) / len(iterations)

@@ -37,9 +37,9 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     if spec.reward.compares_groups and not algorithm.needs_groups:
         return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
     num_samples = allocation.samples_per_prompt * algorithm.prompts_per_iteration
-    width = max(GROUP if algorithm.needs_groups else 1, allocation.min_samples)
-    has_no_choice = num_samples >= width * probe.num_training_prompts
-    if allocation.policy == POLICY and (allocation.samples_per_prompt < width or has_no_choice):
+    group_size = max(GROUP if algorithm.needs_groups else 1, allocation.min_samples)
+    has_no_choice = num_samples >= group_size * probe.num_training_prompts
+    if allocation.policy == POLICY and (allocation.samples_per_prompt < group_size or has_no_choice):
         return Advice(settings={}, reasons=[])
     per_prompt = allocation.model_copy(update={"policy": POLICY}).default_size(needs_groups=algorithm.needs_groups)
     reasons = [_reason(spec, forecast)]

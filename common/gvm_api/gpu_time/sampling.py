@@ -9,7 +9,7 @@ from gvm_api.gpu_time.passes import TokenWork
 from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
 from gvm_api.gpu_time.speed import STEP_SECONDS, Speed
 from gvm_api.model_size import ModelSize
-from gvm_api.selection import num_stages, usual_width
+from gvm_api.selection import num_stages, usual_group_size
 from gvm_api.spec import JobSpec
 
 _ALL_REDUCE_SECONDS = 20e-6
@@ -102,13 +102,13 @@ def sampling_time(
     step = max(depth * server.weights / speed.bandwidth, STEP_SECONDS) + latency
     matrices = (prompt_token.matrices / (num_gpus * speed.operations) + exchange) / num_busy
     prefill = matrices + prompt_token.attention / (num_gpus * num_busy * speed.operations)
-    width = usual_width(spec, num_samples / spec.algorithm.prompts_per_iteration)
-    num_prefilled = max(1.0, per_server / width) * prompt_tokens  # a group shares its prefill
+    group_size = usual_group_size(spec, num_samples / spec.algorithm.prompts_per_iteration)
+    num_prefilled = max(1.0, per_server / group_size) * prompt_tokens  # a group shares its prefill
     cache = num_tokens * cached * depth / num_busy / speed.bandwidth
     # All wait for the server whose last samples are longest. Reads of the cache grow with the square of a length, whose
     # relative spread falls almost linearly, from √5 without a limit to 0 if all responses reach it.
     spread = math.sqrt(5) * (1 - lengths.mean / lengths.limit)
-    deviation = spread * math.sqrt(at_once * (1 + _SAME_PROMPT * (width - 1))) * cache / per_server
+    deviation = spread * math.sqrt(at_once * (1 + _SAME_PROMPT * (group_size - 1))) * cache / per_server
     slowest = NormalDist().inv_cdf((num_servers - 0.375) / (num_servers + 0.25))  # Blom's mean of the largest
     return SamplingTime(
         steps=num_full_steps * step,

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from gvm_api.errors import SpecProblem
 from gvm_api.migrations.filled_in import was_filled_in
 from gvm_api.paths import is_stated
-from gvm_api.selection import usual_width
+from gvm_api.selection import usual_group_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.defaults import USUAL_PROMPTS, USUAL_UPDATES, update_growth
 from gvm_api.wording import counted
@@ -87,7 +87,7 @@ def _keeping_size(spec: JobSpec, num_prompts: int) -> float:
     """The `samplesPerPrompt` that keeps the batch, as far as that is possible without larger groups."""
     size = spec.allocation.samples_per_prompt
     needed = math.ceil(1000 * size * spec.algorithm.prompts_per_iteration / num_prompts) / 1000
-    return max(size, min(needed, float(usual_width(spec, size))))
+    return max(size, min(needed, float(usual_group_size(spec, size))))
 
 
 def _resized(spec: JobSpec, num_prompts: int, size: float) -> JobSpec:
@@ -101,7 +101,7 @@ def _resized(spec: JobSpec, num_prompts: int, size: float) -> JobSpec:
 def _num_groups(spec: JobSpec) -> int:
     """Prompts that are sampled in an iteration."""
     num_prompts, size = spec.algorithm.prompts_per_iteration, spec.allocation.samples_per_prompt
-    return min(max(round(num_prompts * size / usual_width(spec, size)), 1), num_prompts)
+    return min(max(round(num_prompts * size / usual_group_size(spec, size)), 1), num_prompts)
 
 
 def _batch(spec: JobSpec) -> str:

@@ -170,5 +170,5 @@ class AllocationSpec(SpecPart):
         """The default of `samplesPerPrompt` in a job whose algorithm needs groups, or does not."""
         if not self.selects:
             return USUAL_SIZE
-        width = GROUP if needs_groups else 1
-        return min(max(width, self.min_samples), self.max_samples) * CHOSEN_SHARE
+        group_size = GROUP if needs_groups else 1
+        return min(max(group_size, self.min_samples), self.max_samples) * CHOSEN_SHARE

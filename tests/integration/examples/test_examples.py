@@ -10,7 +10,7 @@ from validate_output import without_defaults
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
-from gvm_api.selection import selected_width
+from gvm_api.selection import selected_group_size
 from gvm_api.spec import JobSpec
 from gvm_cli.main import app
 
@@ -120,7 +120,7 @@ def test_the_1_5b_run_gives_every_sampled_prompt_a_group() -> None:
     spec = spec_of("qwen2.5-math-1.5b")
     assert (spec.algorithm.name, spec.allocation.policy) == ("grpo", "gvm_auto")
     budget = samples_per_iteration(spec) / spec.algorithm.prompts_per_iteration
-    assert selected_width("rloo", budget, spec.allocation) == 4
+    assert selected_group_size("rloo", budget, spec.allocation) == 4
 
 
 def test_the_arithmetic_example_considers_more_prompts_than_it_draws_samples() -> None:

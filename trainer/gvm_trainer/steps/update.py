@@ -108,12 +108,15 @@ class Updater:
 
     def _weigh(self, batch: SampledBatch) -> list[list[TrainingSample]]:
         """Divide the prompts and the replayed responses among the updates, and return the samples of each."""
-        estimator, size, num_updates = self._estimator, batch.plan.width, self._spec.algorithm.updates_per_iteration
+        estimator, group_size = self._estimator, batch.plan.width
+        num_updates = self._spec.algorithm.updates_per_iteration
         mini_batches = _split(batch.groups, num_updates)
         replayed = [stored for extension in self._extensions for stored in extension.replayed(batch, mini_batches)]
-        scale = trl_scale(batch.groups, replayed, estimator, group_size=size) if self._has_trl_scale else 1.0
+        scale = trl_scale(batch.groups, replayed, estimator, group_size=group_size) if self._has_trl_scale else 1.0
         return [
-            training_samples(groups, estimator, focus=batch.plan.focus, group_size=size, replayed=stored, scale=scale)
+            training_samples(
+                groups, estimator, focus=batch.plan.focus, group_size=group_size, replayed=stored, scale=scale
+            )
             for groups, stored in zip(mini_batches, _split(replayed, num_updates), strict=True)
         ]
 

@@ -39,8 +39,8 @@ Rows = NDArray[np.intp]
 """The prompts from which a saving is computed: all of them, or a resample."""
 
 
-def forecast(pool: Pool, prices: Prices, *, family: Family, width: int = 8) -> Forecast | None:
-    """The savings on a pool with n ≥ 4, for uniform sampling with `width` ≥ 2. None if the pool says too little."""
+def forecast(pool: Pool, prices: Prices, *, family: Family, group_size: int = 8) -> Forecast | None:
+    """The savings on a pool with n ≥ 4 over uniform sampling with `group_size` ≥ 2. None if it says too little."""
     has_gradient = pool.sq_norms > 0
     if min((has_gradient & kind).any(axis=1).sum() for kind in (pool.accepted, ~pool.accepted)) < FEWEST_PROMPTS:
         return None
@@ -48,8 +48,8 @@ def forecast(pool: Pool, prices: Prices, *, family: Family, width: int = 8) -> F
     designs = [_SingleSampleDesign(pool, prices, predicted, kept) for kept in ((0.0,) if family == "raft" else _KEPT)]
     single = min(designs, key=lambda design: np.mean(design.measured_noise_and_cost(), axis=1).prod())
     share, realised = _realised_saving(single)
-    breadth = _breadth_saving(single, width)
-    return Forecast(width=width, breadth=breadth, ceiling=_ceiling_saving(single), realised=realised, share=share)
+    breadth = _breadth_saving(single, group_size)
+    return Forecast(width=group_size, breadth=breadth, ceiling=_ceiling_saving(single), realised=realised, share=share)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -105,12 +105,12 @@ class _SingleSampleDesign:
         return np.asarray(prefill + response + training, dtype=np.float64)
 
 
-def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
-    """Groups of `width` against single samples. A group shares the work on its prompt, but also that prompt's gradient.
+def _breadth_saving(single: _SingleSampleDesign, group_size: int) -> Interval:
+    """Groups against single samples. A group shares the work on its prompt, but also that prompt's gradient.
 
     A group's gradient is a mean over its pairs: of (r_a s_a + r_b s_b)/2 for raft, and of (r_a − r_b)(s_a − s_b)/2 with
-    the leave-one-out baseline. So its noise at any width follows from the products of two pairs that have two, one or
-    no samples in common (Hoeffding, 1948).
+    the leave-one-out baseline. So its noise at any group size follows from the products of two pairs that have two,
+    one or no samples in common (Hoeffding, 1948).
     """
     pool, prices = single.pool, single.prices
     pairs = np.array(list(combinations(range(pool.accepted.shape[1]), 2)))
@@ -120,17 +120,19 @@ def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
     )
     products = pair_grads @ pair_grads.transpose(0, 2, 1)
     in_common = (pairs[:, None, :, None] == pairs[None, :, None, :]).sum(axis=(2, 3))
-    ways = {2: 1, 1: 2 * (width - 2), 0: comb(width - 2, 2)}
-    group_noise = np.sum([num * products[:, in_common == k].mean(1) for k, num in ways.items()], 0) / comb(width, 2)
+    ways = {2: 1, 1: 2 * (group_size - 2), 0: comb(group_size - 2, 2)}
+    group_noise = np.sum([num * products[:, in_common == k].mean(1) for k, num in ways.items()], 0) / comb(
+        group_size, 2
+    )
     # What different prompts' gradients have in common is the signal.
     prompt_grads, m = pair_grads.mean(axis=1), len(pair_grads)
     signal = max(0.0, (np.square(prompt_grads.sum(axis=0)).sum() - np.square(prompt_grads).sum()) / (m * (m - 1)))
 
-    work, response, p_trained = single.work, pool.response_tokens, _trained_share(single, width)
+    work, response, p_trained = single.work, pool.response_tokens, _trained_share(single, group_size)
     is_trained = p_trained[:, None] if single.has_baseline else pool.accepted
     training = prices.trained * is_trained * (work.trained_each[:, None] + response)
-    prompt_cost = prices.prefilled * work.prefilled(width) + prices.trained * p_trained * work.trained_once
-    group_cost = prompt_cost + width * (response + training).mean(axis=1)
+    prompt_cost = prices.prefilled * work.prefilled(group_size) + prices.trained * p_trained * work.trained_once
+    group_cost = prompt_cost + group_size * (response + training).mean(axis=1)
     noise, cost = single.measured_noise_and_cost()
 
     def saving(rows: Rows) -> float:
@@ -140,11 +142,11 @@ def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
     return with_interval(saving, m)
 
 
-def _trained_share(single: _SingleSampleDesign, width: int) -> FloatArray:
-    """[m] how likely a group of `width` is trained on: it needs an accepted response, or both verdicts."""
+def _trained_share(single: _SingleSampleDesign, group_size: int) -> FloatArray:
+    """[m] how likely a group of `group_size` is trained on: it needs an accepted response, or both verdicts."""
     rates = Rates.of(single.pool.accepted)
     p = rates.values
-    return rates.after(rates.num_accepted) @ (1 - single.has_baseline * p**width - (1 - p) ** width)
+    return rates.after(rates.num_accepted) @ (1 - single.has_baseline * p**group_size - (1 - p) ** group_size)
 
 
 def _ceiling_saving(single: _SingleSampleDesign) -> Interval:

@@ -11,7 +11,7 @@ from gvm_api import env
 from gvm_api.cost import Sharing, prices_of
 from gvm_api.errors import InvalidInputError
 from gvm_api.model_size import language_config
-from gvm_api.selection import selected_width
+from gvm_api.selection import selected_group_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
@@ -25,7 +25,7 @@ from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool
 from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say
 
-_USUAL_WIDTH = 8
+_USUAL_GROUP_SIZE = 8
 
 
 async def probe(loop: TrainingLoop) -> None:
@@ -58,7 +58,9 @@ async def probe(loop: TrainingLoop) -> None:
     config = language_config(collective.engine.policy.model.config)
     sharing = Sharing.of(spec, config, in_training=collective.engine.shares_prefixes)
     prices = replace(prices_of(spec, config), sharing=sharing)
-    savings = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
+    savings = await asyncio.to_thread(
+        forecast, pool, prices, family=spec.algorithm.family, group_size=_group_size(spec)
+    )
     if savings is not None:
         saving = await asyncio.to_thread(baseline_saving, spec, groups, pool, prices)
         savings = savings.model_copy(update={"baseline": saving})
@@ -99,12 +101,14 @@ async def _pool(spec: JobSpec, groups: Sequence[Group], collective: Collective) 
     )
 
 
-def _width(spec: JobSpec) -> int:
+def _group_size(spec: JobSpec) -> int:
     """The size of the job's groups, if it samples in groups."""
-    size = spec.allocation.samples_per_prompt
+    mean_size = spec.allocation.samples_per_prompt
     estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
-    width = selected_width(estimator, size, spec.allocation) if spec.allocation.selects else round(size)
-    return width if width > 1 else _USUAL_WIDTH
+    group_size = (
+        selected_group_size(estimator, mean_size, spec.allocation) if spec.allocation.selects else round(mean_size)
+    )
+    return group_size if group_size > 1 else _USUAL_GROUP_SIZE
 
 
 def _responses(pool: Pool, among: NDArray[np.bool_]) -> Responses | None:

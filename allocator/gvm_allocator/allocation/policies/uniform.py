@@ -19,5 +19,5 @@ class Uniform(Policy):
 
     def decide(self, block: Block) -> Decision:
         """samplesPerPrompt for every prompt."""
-        size = int(block.allocation.samples_per_prompt)
-        return Decision.settled(np.full(block.num_prompts, size, dtype=np.int64))
+        group_size = int(block.allocation.samples_per_prompt)
+        return Decision.settled(np.full(block.num_prompts, group_size, dtype=np.int64))

@@ -25,7 +25,7 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray
 from gvm_allocator.allocation.interface import Block, Decision, Policy
-from gvm_api.selection import PREDICTED_POWER, broad_weight, selected_width
+from gvm_api.selection import PREDICTED_POWER, broad_weight, selected_group_size
 from gvm_api.spec.policies import REJECTED_NOISE, estimator_kind
 
 DIMINISHING = 2 / 3
@@ -41,13 +41,17 @@ class GvmAuto(Policy):
     def decide(self, block: Block) -> Decision:
         """The same number of samples for as many prompts as the budget pays for."""
         estimator = estimator_kind(block.family, fits_baseline=block.fits_baseline)
-        width = selected_width(estimator, block.asked / block.num_prompts, block.allocation, asked=block.costs.width)
-        share = min(max(block.budget / width, 1.0) / block.num_prompts, 1.0)
+        group_size = selected_group_size(
+            estimator, block.asked / block.num_prompts, block.allocation, asked=block.costs.width
+        )
+        share = min(max(block.budget / group_size, 1.0) / block.num_prompts, 1.0)
         least = block.allocation.exploration * share
         sharpness = 2.0 + 7.0 * block.focus
         chances = probabilities(_tempered_priorities(block, sharpness), share, sharpness=sharpness, least=least)
         is_chosen = _draw(block, chances)
-        return Decision(first_rounds=width * is_chosen, is_explored=is_chosen & (chances <= least), chances=chances)
+        return Decision(
+            first_rounds=group_size * is_chosen, is_explored=is_chosen & (chances <= least), chances=chances
+        )
 
 
 def _tempered_priorities(block: Block, sharpness: float) -> FloatArray:

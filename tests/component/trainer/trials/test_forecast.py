@@ -100,23 +100,23 @@ def drawn(rng, m, n):
     return accepted, (accepted - p)[..., None] * delta + 0.3 * rng.normal(size=(m, n, 4))
 
 
-@pytest.mark.parametrize(("family", "width"), [("raft", 2), ("raft", 8), ("rloo", 2), ("rloo", 4), ("rloo", 16)])
-def test_breadth_estimated_from_four_samples_matches_the_real_group_width(family, width):
+@pytest.mark.parametrize(("family", "group_size"), [("raft", 2), ("raft", 8), ("rloo", 2), ("rloo", 4), ("rloo", 16)])
+def test_breadth_estimated_from_four_samples_matches_the_real_group_size(family, group_size):
     rng, prices = np.random.default_rng(5), Prices(prefilled=0.2, trained=2)
-    r, s = drawn(rng, 40_000, width)
+    r, s = drawn(rng, 40_000, group_size)
     if family == "raft":
         advantages, single, trained, single_cost = r, r, r.mean(), prices.of(generated=50, prefilled=20, trained=35)
     else:
-        advantages, norms = (r - r.mean(axis=1, keepdims=True)) * width / (width - 1), np.square(s).sum(-1)
+        advantages, norms = (r - r.mean(axis=1, keepdims=True)) * group_size / (group_size - 1), np.square(s).sum(-1)
         single, trained = r - (r * norms).sum() / norms.sum(), (r.any(axis=1) & ~r.all(axis=1)).mean()
         single_cost = prices.of(generated=50, prefilled=20, trained=70)
     of_groups = (advantages[..., None] * s).mean(axis=1).var(axis=0).sum()
-    group_cost = prices.of(generated=50 * width, prefilled=20, trained=70 * width * trained)
+    group_cost = prices.of(generated=50 * group_size, prefilled=20, trained=70 * group_size * trained)
     truth = of_groups * group_cost / ((single[..., None] * s).var(axis=(0, 1)).sum() * single_cost)
     r, s = drawn(rng, 6000, 4)
     lengths = {"response_tokens": np.full(r.shape, 50), "prompt_tokens": np.full(len(r), 20)}
     pool = Pool(accepted=r, sketches=s, features=np.ones((len(r), 1)), **lengths)
-    assert forecast(pool, prices, family=family, width=width).breadth.value == pytest.approx(truth, rel=0.06)
+    assert forecast(pool, prices, family=family, group_size=group_size).breadth.value == pytest.approx(truth, rel=0.06)
 
 
 def test_a_baseline_leaves_out_rejected_responses_if_training_is_expensive(monkeypatch):

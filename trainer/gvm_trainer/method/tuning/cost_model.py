@@ -67,17 +67,19 @@ class CostModel:
 
     def sample_cost(self, rates: FloatArray) -> FloatArray:
         """Expected total cost of a sample of each prompt at these rates, which are broadcast with the prompts."""
-        p, q, size = rates, 1.0 - rates, self.group_size
+        p, q, group_size = rates, 1.0 - rates, self.group_size
         work = PromptWork.of(self.prompt_tokens, self.prices.sharing, self.shared_tokens)
         accepted = p * (work.trained_each + self.accepted_tokens)
         rejected = q * (work.trained_each + self.rejected_tokens)
         if self.estimator == "rloo":
-            trained = (1.0 - p**size - q**size) * (accepted + rejected + work.trained_once / size)
+            trained = (1.0 - p**group_size - q**group_size) * (accepted + rejected + work.trained_once / group_size)
         else:
-            p_any_trained = 1.0 - (q * (1.0 - self.rejected_share)) ** size
-            trained = accepted + self.rejected_share * rejected + p_any_trained * work.trained_once / size
+            p_any_trained = 1.0 - (q * (1.0 - self.rejected_share)) ** group_size
+            trained = accepted + self.rejected_share * rejected + p_any_trained * work.trained_once / group_size
         generated = p * self.accepted_tokens + q * self.rejected_tokens
-        return generated + self.prices.prefilled * work.prefilled(size) / size + self.prices.trained * trained
+        return (
+            generated + self.prices.prefilled * work.prefilled(group_size) / group_size + self.prices.trained * trained
+        )
 
     def benefit(self, rates: FloatArray) -> FloatArray:
         """Benefit of a first sample as the allocator values it, averaged over true rates around the predicted ones."""

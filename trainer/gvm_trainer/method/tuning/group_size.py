@@ -15,7 +15,7 @@ from math import comb
 import numpy as np
 
 from gvm_api.iteration import Decision
-from gvm_api.selection import selected_width
+from gvm_api.selection import selected_group_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import GROUP, EstimatorKind
 from gvm_trainer.method.tuning.cost_model import STRENGTH, CostModel, FloatArray
@@ -44,12 +44,12 @@ def cheapest_group_size(model: CostModel, spec: JobSpec, *, p_duplicate: float) 
     )
     if not (sizes := [candidate for candidate in _SIZES if candidate <= largest]):
         return Decision(value=1, reason="maxSamples or the size of an update leaves no room for groups")
-    saving, size = max((_saving(model, candidate, p_duplicate), candidate) for candidate in sizes)
+    saving, group_size = max((_saving(model, candidate, p_duplicate), candidate) for candidate in sizes)
     if saving < _WORTHWHILE:
-        saving, size, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
+        saving, group_size, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
     else:
-        reason = f"prompts are long, so it is cheaper to draw {size} samples of each"
-    return Decision(value=size, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
+        reason = f"prompts are long, so it is cheaper to draw {group_size} samples of each"
+    return Decision(value=group_size, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
 
 
 def baseline_group_size(
@@ -83,21 +83,29 @@ def baseline_group_size(
     if prompt_share > _LEVELS_DIFFER:
         wanted[GROUP] = "the level of the rewards differs between prompts, so samples are compared within groups"
     per_update = allocation.samples_per_prompt * algorithm.prompts_per_iteration / algorithm.updates_per_iteration
-    size, most = max(wanted), min(allocation.max_samples, max(int(round(per_update, 6)), 1))
-    reason = wanted[size] if size <= most else "maxSamples or the size of an update leaves no room for larger groups"
-    if (least := selected_width("baseline", allocation.samples_per_prompt, allocation)) > min(size, most):
-        size, most, reason = least, least, "minSamples or samplesPerPrompt asks for groups of this size"
-    return Decision(value=min(size, most), reason=reason, measured={"alike": p_duplicate, "prompt_share": prompt_share})
+    group_size, most = max(wanted), min(allocation.max_samples, max(int(round(per_update, 6)), 1))
+    reason = (
+        wanted[group_size]
+        if group_size <= most
+        else "maxSamples or the size of an update leaves no room for larger groups"
+    )
+    if (least := selected_group_size("baseline", allocation.samples_per_prompt, allocation)) > min(group_size, most):
+        group_size, most, reason = least, least, "minSamples or samplesPerPrompt asks for groups of this size"
+    return Decision(
+        value=min(group_size, most), reason=reason, measured={"alike": p_duplicate, "prompt_share": prompt_share}
+    )
 
 
-def _saving(model: CostModel, size: int, p_duplicate: float) -> float:
-    grouped, single = (information(model.rates, each, common_share(p_duplicate), model.estimator) for each in (size, 1))
+def _saving(model: CostModel, group_size: int, p_duplicate: float) -> float:
+    grouped, single = (
+        information(model.rates, each, common_share(p_duplicate), model.estimator) for each in (group_size, 1)
+    )
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
-    return min(grouped / single, 1.0) * model.cost / replace(model, group_size=size).cost
+    return min(grouped / single, 1.0) * model.cost / replace(model, group_size=group_size).cost
 
 
-def information(rates: FloatArray, size: int, common: float, estimator: EstimatorKind) -> float:
-    """Squared signal per noise and sample, if each prompt gets `size` samples.
+def information(rates: FloatArray, group_size: int, common: float, estimator: EstimatorKind) -> float:
+    """Squared signal per noise and sample, if each prompt gets `group_size` samples.
 
     The mean of k ≥ 1 accepted responses has the signal q and the noise q² + σ²/k, in units of ‖δ‖². RAFT takes that
     mean, and a fitted baseline k times it. The noise that the baseline itself removes is left out.
@@ -115,8 +123,10 @@ def information(rates: FloatArray, size: int, common: float, estimator: Estimato
 
     variance = mean(1, 2) / mean(1, 0) * (1.0 / common - 1.0)
     signal = noise = 0.0
-    for k in range(1, size + 1):
+    for k in range(1, group_size + 1):
         weight = 1 if estimator == "raft" else k
-        signal += comb(size, k) * weight * mean(k, size - k + 1)
-        noise += comb(size, k) * weight**2 * (mean(k, size - k + 2) + mean(k, size - k) * variance / k)
-    return signal**2 / noise / size
+        signal += comb(group_size, k) * weight * mean(k, group_size - k + 1)
+        noise += (
+            comb(group_size, k) * weight**2 * (mean(k, group_size - k + 2) + mean(k, group_size - k) * variance / k)
+        )
+    return signal**2 / noise / group_size

@@ -22,7 +22,7 @@ import numpy as np
 
 from gvm_api import wire
 from gvm_api.cost import Prices
-from gvm_api.selection import selected_width
+from gvm_api.selection import selected_group_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_tasks.datatypes.samples import Group, Prompt
@@ -81,7 +81,7 @@ class Tuner:
         p_duplicate = duplicates / num_accepted if num_accepted else 1.0
         # Cost only decides where the estimator could do with one sample. It is reckoned for the prompts that were last
         # sampled, because the next ones have not been chosen yet.
-        if rates.size and selected_width(self._estimator, allocation.samples_per_prompt, allocation) == 1:
+        if rates.size and selected_group_size(self._estimator, allocation.samples_per_prompt, allocation) == 1:
             model = self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts)
             decision = cheapest_group_size(model, self._spec, p_duplicate=p_duplicate)
         # A fitted baseline also gains from a prompt's other responses, so it may want more than the cost suggests.
@@ -104,7 +104,7 @@ class Tuner:
             return Reading(reason="policy uniform does not choose prompts by their rates")
         model = self._cost_model(rates, self._considered_tokens(prompts), len(prompts))
         asked = 1 if self._baseline is None else group_size
-        group_size = selected_width(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
+        group_size = selected_group_size(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
         return choose_reading(replace(model, group_size=group_size), evidence)
 
     def num_trial_reads(self, reading: Reading, unread: Sequence[Prompt]) -> int:
