@@ -114,7 +114,7 @@ def test_without_fingerprints_similar_model_paths_are_not_taken_for_a_moved_mode
     as_of_release_4(store)
     with pytest.raises(InvalidInputError, match=r"holds a run whose spec\.model\.path is"):
         run_in("b", {"spec/model/path": f"/runs/sft-2/{end}"}).restore()
-    assert run_in("c", {"spec/model/path": f"/mnt/sft-1/{end}"}).restore() == UNRECORDED
+    assert run_in("c", {"spec/model/path": f"/mnt/sft-1/{end}"}).restore() == str(UNRECORDED)
 
 
 def test_a_shared_mirror_tells_models_apart_by_their_weights(run_in, tmp_path):
@@ -167,7 +167,7 @@ def test_a_job_that_is_created_again_on_its_volume_may_change_all_but_model_and_
     if is_old:
         as_of_release_4(run.path)
     moved = {"spec/model/path": "/two/model", "spec/algorithm/maxIterations": 900, "metadata/name": "other"}
-    assert resume_without_mirror(run, moved) == UNRECORDED * is_old
+    assert resume_without_mirror(run, moved) == str(UNRECORDED) * is_old
     assert "than it had: spec.learner.learningRate" in resume_without_mirror(run, moved | {RATE: 0.5})
     for field, change in {"algorithm.seed": {SEED: 9}, "model.path": {"spec/model/path": "org/larger"}}.items():
         with pytest.raises(InvalidInputError, match=rf"holds a run whose spec\.{field} is"):
