@@ -100,7 +100,8 @@ def plan(
     with 2, as it does if the model cannot hold the job's sequences.
 
     For a job that requests no GPUs, it estimates memory and disk space on CPUs, and
-    compares them with this machine's. The lengths then default to their limits.
+    compares them with this machine's. The lengths then default to their limits, and a
+    job that shorter prompts would make fit only gets a warning.
 
     Example: gvm plan job.yaml --gpu H100
     """
@@ -119,9 +120,8 @@ def plan(
     spec, data_remarks = _fitted_to_its_data(job.spec)
     job = job.model_copy(update={"spec": spec})
     if is_on_cpus:
-        prompt_tokens = prompt_tokens or spec.dataset.max_prompt_tokens
         response_tokens = response_tokens or spec.longest_sequence - spec.dataset.max_prompt_tokens
-        _plan_on_cpus(spec, shape, prompt_tokens + response_tokens, as_json=as_json)
+        _plan_on_cpus(spec, shape, prompt_tokens, response_tokens, as_json=as_json)
         return
     if spec.sft is not None:
         warn(["spec.sft: the time of its steps is not included"])
@@ -204,10 +204,16 @@ def _teacher_shape(spec: JobSpec, folder: str | None) -> ModelShape | None:
         return model_shape(read_configuration(teacher, option="--teacher"))
 
 
-def _plan_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int, *, as_json: bool) -> None:
+def _plan_on_cpus(
+    spec: JobSpec, shape: ModelShape, prompt_tokens: int | None, response_tokens: int, *, as_json: bool
+) -> None:
+    sequence_tokens = (prompt_tokens or spec.dataset.max_prompt_tokens) + response_tokens
     estimated = estimate_on_cpus(spec, shape, sequence_tokens)
     room = Room(memory=memory_here(), disk=shutil.disk_usage(".").free)
     problems = cpu_faults(spec, shape, room, sequence_tokens)
+    if prompt_tokens is None and not cpu_faults(spec, shape, room, 1 + response_tokens):  # short prompts would fit
+        warn([f"{problem}, unless its prompts are shorter than their limit (--prompt-tokens)" for problem in problems])
+        problems = []
     remarks = list(unmeasured_remarks(spec, shape))
     if as_json:
         typer.echo(json.dumps({**tables.cpu_object(shape, estimated, room, problems), "remarks": remarks}))

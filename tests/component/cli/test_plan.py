@@ -7,6 +7,7 @@ import json
 from functools import reduce
 from operator import getitem
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -440,6 +441,18 @@ def test_the_readme_s_job_fits_a_laptop_and_needs_less_for_shorter_sequences(tmp
 
     assert activations("--prompt-tokens=32", "--response-tokens=4") == pytest.approx(activations() / 2)
     assert activations("--prompt-tokens=10") == pytest.approx(activations() / 4)
+
+
+@pytest.mark.parametrize(
+    ("gib", "options", "code", "is_short"),
+    [(64, [], 0, False), (16, [], 0, True), (16, ["--prompt-tokens=1024"], 2, True), (2, [], 2, True)],
+)
+def test_a_guessed_length_of_prompts_fails_no_job_on_cpus(tmp_path, monkeypatch, gib, options, code, is_short) -> None:
+    monkeypatch.setattr("gvm_cli.plan.command.memory_here", lambda: gib * 2**30)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=10**12))
+    (tmp_path / "config.json").write_text(json.dumps(SMOLLM2))
+    done = planned(str(ROOT / "examples/first.yaml"), "--model", str(tmp_path), *options)
+    assert (done.exit_code, "GB of memory, but this machine has" in " ".join(done.output.split())) == (code, is_short)
 
 
 def test_estimates_on_cpus_are_near_what_runs_of_smollm2_took() -> None:
