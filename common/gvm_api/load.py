@@ -15,7 +15,7 @@ from gvm_api import limits, yaml_format
 from gvm_api.base import IS_RECORDED, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import RetiredError, SpecError, SpecProblem
-from gvm_api.job_file.missing_features import answer_to
+from gvm_api.job_file.missing_features import answer_to, answer_within
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.job_file.written_out import as_it_was_written
@@ -286,7 +286,7 @@ def spec_error(model: type[BaseModel], error: Mapping[str, Any]) -> SpecError:
     path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
     kind, value = error["type"], _format_value(error.get("input"))
     if kind == "extra_forbidden":
-        reason, fix = f"unknown field (value {value})", suggestion(model, location)
+        reason, fix = f"unknown field (value {value})", suggestion(model, location, error.get("input"))
     elif kind == "missing":
         reason, fix = "is missing", f"add {location[-1]}"
     elif kind != "value_error":
@@ -311,7 +311,7 @@ def one_line(text: str, limit: int = _MAX_LINE) -> str:
     return line if len(line) <= limit else f"{line[: limit // 2 - 2]} … {line[-(limit // 2 - 1) :]}"
 
 
-def suggestion(model: type[BaseModel], location: Sequence[str | int]) -> str:
+def suggestion(model: type[BaseModel], location: Sequence[str | int], value: Any = None) -> str:
     """What to do about the unknown key at this location: use what replaces it, the nearest field, or one of a list."""
     section, name = _model_at(model, location[:-1]), str(location[-1])
     field_names = _fields(section)
@@ -324,7 +324,9 @@ def suggestion(model: type[BaseModel], location: Sequence[str | int]) -> str:
         f"{alias}.{name}" for alias, subsection in subsections.items() if subsection and name in _fields(subsection)
     ]
     close = deeper if len(deeper) == 1 else difflib.get_close_matches(name, field_names, n=1)
-    return f"did you mean {close[0]!r}?" if close else f"remove it, or use one of: {', '.join(sorted(field_names))}"
+    if close:
+        return f"did you mean {close[0]!r}?"
+    return answer_within(value) or f"remove it, or use one of: {', '.join(sorted(field_names))}"
 
 
 def _fields(model: type[BaseModel]) -> list[str]:

@@ -4,7 +4,7 @@ Their names often resemble an unrelated field, which a hint for misspellings wou
 """
 
 import re
-from typing import Final
+from typing import Any, Final
 
 _ANSWERS: Final = {
     "filtergroups|dynamicsampling|maxnumgenbatches": (
@@ -21,7 +21,7 @@ _ANSWERS: Final = {
     ),
     "(num|total|max)?(train)?epochs": "length is not counted in epochs; set algorithm.maxIterations or sft.steps",
     "optim(izer)?(name|type)?|.*8bit.*": (
-        "the optimiser is always AdamW in 32 bits; learner.offload or model.lora saves its memory"
+        "the optimiser is always AdamW in 32 bits, at learner.learningRate; learner.offload or model.lora saves memory"
     ),
     ".*(sequence|context)parallel.*|(sp|cp)size": (
         "there is no sequence parallelism; learner.offloadActivations allows longer sequences"
@@ -33,6 +33,10 @@ _ANSWERS: Final = {
     ".*rout(er|ing)replay.*": "there is no routing replay; try algorithm.loss gspo and algorithm.maskMismatchAbove",
     "topk": "training samples from all tokens; an entry of evaluation.datasets can have topK",
     "numgenerations": "set allocation.samplesPerPrompt, with allocation.policy uniform",
+    "advestimator": "set algorithm.name; there is no critic",
+    "beta|klcoef|kllosscoef": "the weight of the KL penalty is algorithm.klCoefficient",
+    "max(completion|response)length": "set rollout.maxResponseTokens",
+    "lr": "set learner.learningRate",
 }
 """By a pattern for the setting's name, in lower case and without separators."""
 
@@ -41,3 +45,10 @@ def answer_to(name: str) -> str | None:
     """What we have in place of the feature that this setting belongs to. None if it names none of them."""
     plain = re.sub(r"[_-]", "", name).lower()
     return next((answer for pattern, answer in _ANSWERS.items() if re.fullmatch(pattern, plain)), None)
+
+
+def answer_within(section: Any) -> str | None:
+    """The first answer to a setting at any depth of another trainer's section, such as verl's `actor_rollout_ref`."""
+    if not isinstance(section, dict):
+        return None
+    return next(filter(None, (answer_to(name) or answer_within(value) for name, value in section.items())), None)

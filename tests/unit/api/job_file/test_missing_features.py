@@ -5,9 +5,9 @@ import re
 import pytest
 
 from gvm_api.job_file.missing_features import _ANSWERS
-from gvm_api.load import suggestion
+from gvm_api.load import InvalidJobError, suggestion, validate_job
 from gvm_api.paths import section_at
-from gvm_api.spec import JobSpec
+from gvm_api.spec import API_VERSION, KIND, JobSpec
 
 
 @pytest.mark.parametrize(
@@ -25,12 +25,31 @@ from gvm_api.spec import JobSpec
         ("algorithm.routerReplay", "no routing replay"),
         ("rollout.topK", "evaluation.datasets can have topK"),
         ("algorithm.num_generations", "allocation.samplesPerPrompt"),
+        ("algorithm.adv_estimator", "no critic"),
+        ("algorithm.beta", "algorithm.klCoefficient"),
+        ("rollout.max_completion_length", "rollout.maxResponseTokens"),
         ("evaluation.datasets.top_k", "did you mean 'topK'?"),
         ("algorithm.klCoeficient", "did you mean 'klCoefficient'?"),
     ],
 )
 def test_an_unknown_setting_gets_the_answer_that_fits(path, expected):
     assert expected in suggestion(JobSpec, path.split("."))
+
+
+@pytest.mark.parametrize(
+    ("section", "expected"),
+    [
+        ({"actor_rollout_ref": {"actor": {"strategy": "fsdp", "entropy_coeff": 0}}}, "no entropy bonus"),
+        ({"trainer": {"total_epochs": 3}}, "not counted in epochs"),
+        ({"critic": {"optim": {"lr": 1e-5}}}, "no critic"),
+        ({"alocation": {"beta": 2}}, "did you mean 'allocation'?"),
+        ({"trainer": {"nnodes": 1}}, "remove it, or use one of"),
+    ],
+)
+def test_an_unknown_section_gets_the_answer_to_a_setting_in_it(section, expected):
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, **section}
+    with pytest.raises(InvalidJobError, match=re.escape(expected)):
+        validate_job({"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "a"}, "spec": spec})
 
 
 def test_the_answers_name_only_fields_that_exist():
