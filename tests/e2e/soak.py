@@ -13,6 +13,7 @@ import argparse
 import json
 import time
 from collections import defaultdict
+from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
 
@@ -150,18 +151,18 @@ def until_trained() -> None:
 
 def leave_alone(report: Manifest, name: str, seconds: float, *, ours: list[str]) -> list[str]:
     """Measure all pods for a while. Returns the warnings, and what keeps growing in the namespaces of this release."""
-    before, earlier_warnings, warnings = restarts(), warning_events(), {}
+    before, since, warnings = restarts(), datetime.now(UTC), {}
     measured: defaultdict[str, list[Manifest]] = defaultdict(list)
     first, begun = iteration(), time.monotonic()
     with step(name, report):
         for number in range(NUM_MEASUREMENTS + 1):
             time.sleep(max(0, begun + seconds * number / NUM_MEASUREMENTS - time.monotonic()))
-            warnings |= warning_events()  # they expire
+            warnings |= warning_events(since)  # they expire
             assert restarts() == before, f"containers have restarted: {before} became {restarts()}"
             for pod in before:
                 measured[pod].append(usage(pod) | {"iteration": iteration()})
     report[name] = {"iterations": [first, iteration()]}
-    faults = [f"warning {name}: {text}" for event, text in warnings.items() if earlier_warnings.get(event) != text]
+    faults = [f"warning {name}: {text}" for text in warnings.values()]
     for pod, values in measured.items():
         series = {figure: [value[figure] for value in values] for figure in ("memory_mib", "open_files")}
         if "learner" in pod or "rollout" in pod:  # the others mostly answer polls, at their own pace
@@ -181,14 +182,21 @@ def restarts() -> dict[str, int]:
     }
 
 
-def warning_events() -> dict[str, str]:
-    """Their texts by UID. A text changes if the Event is repeated."""
+def warning_events(since: datetime) -> dict[str, str]:
+    """The texts of those that have occurred since then, by UID."""
     return {
         event["metadata"]["uid"]: f"{event['involvedObject']['name']}: {event['reason']}: {event.get('message')} "
         f"(count: {event.get('count') or event.get('series', {}).get('count', 1)})"
         for namespace in (NAMESPACE, SYSTEM)
         for event in items(namespace, "events", "type=Warning")
+        if last_occurrence(event) >= since
     }
+
+
+def last_occurrence(event: Manifest) -> datetime:
+    """Not the time of its last update: the scheduler adds repetitions to an Event minutes after they occurred."""
+    at = event.get("series", {}).get("lastObservedTime") or event.get("lastTimestamp") or event["eventTime"]
+    return datetime.fromisoformat(at)
 
 
 def items(namespace: str, kind: str, selector: str) -> list[Manifest]:
