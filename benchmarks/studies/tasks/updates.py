@@ -14,7 +14,7 @@ from benchmarks.studies.study import Design, Study, sampling
 from benchmarks.studies.tasks import examples
 from benchmarks.studies.tasks.overlap import AS_INIT, DIGITS
 
-_BATCH, _NUM_BATCHES, _WARMUP_STEPS = 32, 192, 10
+_BATCH, _WARMUP_STEPS = 32, 10
 
 
 class Shape(NamedTuple):
@@ -43,11 +43,13 @@ _EIGHT = [
     _UNSCALED,
 ]
 """The rule was chosen from these, on the digits, which have too few prompts for larger iterations."""
-_RULE = [Shape(8, 8), Shape(8, 5, 1), Shape(8, 3, 2, "dppo"), Shape(32, 16), Shape(32, 5, 1)]
+_RULE = [Shape(8, 8), Shape(8, 5, 1), Shape(8, 3, 2, "dppo")]
+_MORE_UPDATES = Shape(8, 8, 2, "dppo")
+_OTHER_SIZES = [Shape(4, 4, 1), Shape(16, 16), Shape(16, 5, 1), Shape(32, 16), Shape(32, 2), Shape(32, 5, 1)]
 
 
-def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range) -> Study:
-    """`rate` is the one that tuning finds for the small iterations."""
+def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range, length: int = 192) -> Study:
+    """`rate` is the one that tuning finds for the small iterations, and a run draws `length` batches."""
 
     def design(shape: Shape) -> Design:
         growth = shape.size / shape.updates if shape.is_scaled else 1
@@ -55,8 +57,8 @@ def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seed
             "algorithm.maxStaleness": shape.lead,
             "algorithm.loss": shape.loss,
             "algorithm.updatesPerIteration": shape.updates,
-            "algorithm.maxIterations": _NUM_BATCHES // shape.size,
-            "evaluation.everyIterations": _NUM_BATCHES // shape.size // 6,
+            "algorithm.maxIterations": length // shape.size,
+            "evaluation.everyIterations": length // shape.size // 6,
             "learner.warmupSteps": math.ceil(_WARMUP_STEPS / growth),
         }
         scaled = None if shape == SMALL else float(f"{rate * math.sqrt(growth):.3g}")
@@ -74,7 +76,20 @@ def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seed
     )
 
 
+_PRETRAINED = replace(
+    examples.FIRST, job=examples.FIRST.job | examples.IN_BFLOAT16, products="bfloat16", tuning_seeds=(100,)
+)
 STUDIES = [
     _study("digits", DIGITS, _EIGHT, rate=1e-4, seeds=range(9300, 9303)),
-    _study("arithmetic", examples.ARITHMETIC, [*_RULE, _UNSCALED], rate=5e-5, seeds=range(9310, 9311)),
+    _study(
+        "arithmetic",
+        examples.ARITHMETIC,
+        [*_RULE, _MORE_UPDATES, _UNSCALED, *_OTHER_SIZES],
+        rate=5e-5,
+        seeds=range(9310, 9313),
+    ),
+    # These seeds have held-out sets, and are not the recipe's.
+    _study(
+        "pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=2e-4, seeds=range(4312, 4315), length=96
+    ),
 ]
