@@ -90,6 +90,6 @@ STUDIES = [
     ),
     # These seeds have held-out sets, and are not the recipe's.
     _study(
-        "pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=2e-4, seeds=range(4312, 4315), length=96
+        "pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=4e-4, seeds=range(4312, 4315), length=96
     ),
 ]
