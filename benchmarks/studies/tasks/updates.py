@@ -34,7 +34,7 @@ class Shape(NamedTuple):
 
 
 SMALL = Shape(2, 2)
-_UNSCALED = Shape(8, 2, is_scaled=False)
+_UNSCALED, _UNSCALED_AHEAD = (Shape(8, 2, lead, is_scaled=False) for lead in (0, 1))
 _LEADS = ((0, "clip"), (1, "clip"), (2, "dppo"))
 _EIGHT = [
     *(Shape(8, updates, *lead) for lead in _LEADS for updates in (2, 8)),
@@ -48,8 +48,10 @@ _MORE_UPDATES = Shape(8, 8, 2, "dppo")
 _OTHER_SIZES = [Shape(4, 4, 1), Shape(16, 16), Shape(16, 5, 1), Shape(32, 16), Shape(32, 2), Shape(32, 5, 1)]
 
 
-def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range, length: int = 192) -> Study:
-    """`rate` is the one that tuning finds for the small iterations, and a run draws `length` batches."""
+def _study(
+    name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seeds: range, length: int = 192, tunes: bool = True
+) -> Study:
+    """A run draws `length` batches. The small iterations have `rate`, which tuning finds again if the study `tunes`."""
 
     def design(shape: Shape) -> Design:
         growth = shape.size / shape.updates if shape.is_scaled else 1
@@ -61,7 +63,7 @@ def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seed
             "evaluation.everyIterations": length // shape.size // 6,
             "learner.warmupSteps": math.ceil(_WARMUP_STEPS / growth),
         }
-        scaled = None if shape == SMALL else float(f"{rate * math.sqrt(growth):.3g}")
+        scaled = None if shape == SMALL and tunes else float(f"{rate * math.sqrt(growth):.3g}")
         return Design(settings, scaled, ["full_focus", "oldest_weights"])
 
     return replace(
@@ -79,6 +81,8 @@ def _study(name: str, task: Study, shapes: Iterable[Shape], *, rate: float, seed
 _PRETRAINED = replace(
     examples.FIRST, job=examples.FIRST.job | examples.IN_BFLOAT16, products="bfloat16", tuning_seeds=(100,)
 )
+_LIST_SEEDS = range(4312, 4314)
+"""They have held-out sets, and are not the recipe's."""
 STUDIES = [
     _study("digits", DIGITS, _EIGHT, rate=1e-4, seeds=range(9300, 9303)),
     _study(
@@ -86,10 +90,16 @@ STUDIES = [
         examples.ARITHMETIC,
         [*_RULE, _MORE_UPDATES, _UNSCALED, *_OTHER_SIZES],
         rate=5e-5,
-        seeds=range(9310, 9313),
+        seeds=range(9310, 9312),
     ),
-    # These seeds have held-out sets, and are not the recipe's.
+    _study("pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=4e-4, seeds=_LIST_SEEDS, length=96),
     _study(
-        "pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=4e-4, seeds=range(4312, 4315), length=96
+        "default-rate",
+        _PRETRAINED,
+        [*_RULE, _UNSCALED, _UNSCALED_AHEAD],
+        rate=1e-4,
+        seeds=_LIST_SEEDS,
+        length=96,
+        tunes=False,
     ),
 ]
