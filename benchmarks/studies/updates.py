@@ -2,7 +2,7 @@
 
     python -m benchmarks.studies.updates [--records FOLDER]
 
-The targets are 75 % and 90 % of what the small iterations gain. Below 1 is better, and intervals are of 95 % over
+The targets are 50 %, 75 % and 90 % of what the small iterations gain. Below 1 is better, and intervals are of 95 % over
 paired seeds. A run counts as collapsed if an evaluation is 10 points below an earlier one.
 """
 
@@ -18,7 +18,7 @@ from benchmarks.studies.tasks.updates import SMALL, STUDIES
 
 from gvm_cli.records.curves import FloatArray
 
-_SHARES, _COLLAPSE = (0.75, 0.9), 0.1
+_SHARES, _COLLAPSE = (0.5, 0.75, 0.9), 0.1
 _SAMPLES = MEASURES.index("samples")
 
 

@@ -92,7 +92,7 @@ STUDIES = [
         rate=5e-5,
         seeds=range(9310, 9312),
     ),
-    _study("pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=4e-4, seeds=_LIST_SEEDS, length=96),
+    _study("pretrained", _PRETRAINED, [*_RULE, _MORE_UPDATES, _UNSCALED], rate=4e-4, seeds=_LIST_SEEDS[:1], length=96),
     _study(
         "default-rate",
         _PRETRAINED,

@@ -28,11 +28,11 @@ def with_best_batch(
     """The job with its batch doubled for as long as that pays. The arguments are those of `budget.within_budget`."""
     usual = job_of(fields).spec
     batch, num_prompts = fields["algorithm.samplesPerIteration"], usual.algorithm.prompts_per_iteration
-    needed = batch * usual.algorithm.max_iterations - updates.samples_behind(batch, usual.algorithm.max_staleness)
+    needed = batch * usual.algorithm.max_iterations - updates.extra_samples(batch, usual.algorithm.max_staleness)
     while (batch := 2 * batch) <= _LARGEST and (num_prompts := 2 * num_prompts) <= recipe.data.num_prompts:
         if needed / batch < _FEWEST_ITERATIONS or not (laid_out := lay_out(replace(recipe, batch=batch))):
             break
-        length = math.ceil((needed + updates.samples_behind(batch, laid_out["algorithm.maxStaleness"])) / batch)
+        length = math.ceil((needed + updates.extra_samples(batch, laid_out["algorithm.maxStaleness"])) / batch)
         laid_out |= {"algorithm.maxIterations": length}
         is_same_training = all(laid_out.get(name) == fields.get(name) for name in _TRAINING)
         if not is_same_training or _LEAST_GAIN * price(laid_out) > price(fields):

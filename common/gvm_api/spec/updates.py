@@ -1,4 +1,4 @@
-"""The rule for an iteration's updates, with which a run learns as much per sample whatever its batch. Pure.
+"""The rule for an iteration's updates, which keeps a large batch from wasting most of its samples. Pure.
 
 A larger batch gets more updates of the size for which the learning rate was tuned, as long as its tokens stay young
 enough. Beyond that the updates grow, and the rate with their square root. benchmarks/results/updates.md has the study.
@@ -19,6 +19,8 @@ _OLDEST = 8
 """The highest mean age of a token, in updates."""
 _LARGEST_UPDATE = 8
 """In tuned batches. It keeps an adapter's rate below the lowest at which published sweeps collapsed."""
+_COST_OF_AGE = 2
+"""Samples that a run loses for each by which it is behind. The study found 1.4 to 4.9."""
 
 
 def most_updates(staleness: int) -> int:
@@ -31,6 +33,6 @@ def growth(samples_per_update: float, tuned_batch: int) -> float:
     return min(max(samples_per_update / tuned_batch, 1), _LARGEST_UPDATE)
 
 
-def samples_behind(batch: int, staleness: int) -> float:
-    """How many more samples a run needs than one that would train on each at once: its tokens' mean age in samples."""
-    return (staleness + 1 / 2) * batch
+def extra_samples(batch: int, staleness: int) -> float:
+    """How many more samples a run needs than one that would train on each at once, by its tokens' mean age."""
+    return _COST_OF_AGE * (staleness + 1 / 2) * batch

@@ -378,5 +378,6 @@ def test_a_fleet_gets_a_larger_batch_and_the_samples_that_it_costs(tmp_path):
     options = {"max_response_tokens": 30_000, "response_tokens": 4000}
     texts = (sized(tmp_path, "Qwen3-8B", Machine(num_gpus=num, gpu="H100"), **options)[0] for num in (8, 64))
     node, fleet = (parse_job(text, source="job").spec.algorithm for text in texts)
-    assert fleet.samples_per_iteration > node.samples_per_iteration
-    assert 1 < fleet.samples_per_iteration * fleet.max_iterations / (node.samples_per_iteration * 90) < 1.15
+    assert (node.samples_per_iteration, node.max_iterations) == (2048, 90)
+    # A lead of 2 costs five batches, and 85 batches of 2,048 are 21.25 of 8,192.
+    assert (fleet.samples_per_iteration, fleet.max_staleness, fleet.max_iterations) == (8192, 2, 22 + 5)
