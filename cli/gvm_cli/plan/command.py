@@ -9,6 +9,7 @@ from typing import Annotated
 
 import psutil
 import typer
+from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
@@ -117,6 +118,7 @@ def plan(
     if teacher_shape := _teacher_shape(job.spec, teacher):
         shape = replace(shape, auxiliary=(teacher_shape,))
     _check_lengths(job.spec, prompt_tokens, response_tokens)
+    _check_requests(job.spec)
     spec, data_remarks = _fitted_to_its_data(job.spec)
     job = job.model_copy(update={"spec": spec})
     if is_on_cpus:
@@ -253,3 +255,14 @@ def _check_lengths(spec: JobSpec, prompt_tokens: int | None, response_tokens: in
     ):
         if tokens is not None and tokens > most:
             raise ValueError(f"{option} {tokens} is more than {field} allows ({most}); lower it, or raise the field")
+
+
+def _check_requests(spec: JobSpec) -> None:
+    """Kubernetes creates no pod that requests more than its limit."""
+    for role, part in (("rollout", spec.rollout), ("learner", spec.learner), ("allocator", spec.allocator)):
+        for name, request in part.resources.requests.items():
+            if parse_quantity(limit := part.resources.limits.get(name, request)) < parse_quantity(request):
+                raise ValueError(
+                    f"spec.{role}.resources.limits.{name}: {limit} is less than its request of {request}; raise it, "
+                    "or lower the request"
+                )

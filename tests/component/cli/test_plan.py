@@ -455,6 +455,13 @@ def test_a_guessed_length_of_prompts_fails_no_job_on_cpus(tmp_path, monkeypatch,
     assert (done.exit_code, "GB of memory, but this machine has" in " ".join(done.output.split())) == (code, is_short)
 
 
+@pytest.mark.parametrize(("limit", "code"), [("1500Mi", 2), ("2048Mi", 0)])
+def test_a_limit_below_its_request_is_an_error(tmp_path, limit, code) -> None:
+    memory = "--set=rollout.resources.{}.memory={}".format
+    done = planned(str(write_job(tmp_path)), memory("requests", "2Gi"), memory("limits", limit))
+    assert (done.exit_code, "less than its request of 2Gi" in " ".join(done.output.split())) == (code, bool(code))
+
+
 def test_estimates_on_cpus_are_near_what_runs_of_smollm2_took() -> None:
     shape = model_shape(SMOLLM2)
     assert estimate_on_cpus(word_problems(), shape).needs.memory == pytest.approx(14 * 2**30, rel=0.1)
