@@ -35,8 +35,8 @@ _ANSWERS: Final = {
     "numgenerations": "set allocation.samplesPerPrompt, with allocation.policy uniform",
     "advestimator": "set algorithm.name; there is no critic",
     "beta|klcoef|kllosscoef": "the weight of the KL penalty is algorithm.klCoefficient",
-    "max(completion|response)length": "set rollout.maxResponseTokens",
-    "lr": "set learner.learningRate",
+    "max(completion|response)length": "set rollout.maxResponseTokens, or that of an entry of evaluation.datasets",
+    "lr": "set learner.learningRate, or sft.learningRate for that phase",
 }
 """By a pattern for the setting's name, in lower case and without separators."""
 

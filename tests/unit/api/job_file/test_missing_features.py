@@ -27,6 +27,7 @@ from gvm_api.spec import API_VERSION, KIND, JobSpec
         ("algorithm.num_generations", "allocation.samplesPerPrompt"),
         ("algorithm.adv_estimator", "no critic"),
         ("algorithm.beta", "algorithm.klCoefficient"),
+        ("sft.lr", "sft.learningRate"),
         ("rollout.max_completion_length", "rollout.maxResponseTokens"),
         ("evaluation.datasets.top_k", "did you mean 'topK'?"),
         ("algorithm.klCoeficient", "did you mean 'klCoefficient'?"),
