@@ -389,7 +389,19 @@ BAD: list[tuple[Changes, str, str]] = [
         )
     ),
 ]
+LIMITS_BELOW_REQUESTS: list[tuple[str, str | int, str | int]] = [
+    ("memory", "4Gi", "8Gi"),
+    ("memory", "1G", "1Gi"),
+    ("memory", "1Pi", "1E"),
+    ("cpu", "1500m", 2),
+    ("ephemeral-storage", "1e3", "1.5k"),
+]
+"""Resource, limit and request. Only the models refuse these, because the CRD's rules cannot compare quantities."""
 GOOD_CHANGES: list[Changes] = [
+    {
+        "spec/rollout/resources/requests": {"memory": "2Gi", "cpu": "700m", "ephemeral-storage": "1Ti"},
+        "spec/rollout/resources/limits": {"memory": "2048Mi", "cpu": "0.7"},
+    },
     UNIFORM | {"spec/model/path": "job://lr-1", "spec/algorithm": TAUGHT | {"teacher": {"path": "job://large/12"}}},
     UNIFORM | {"spec/algorithm": TAUGHT | {"name": "grpo", "teacher": {"path": "org/large", "revision": "main"}}},
     {"spec/algorithm": {"name": "grpo", "teacher": SERVED_TEACHER}, "spec/allocation/policy": "uniform"},

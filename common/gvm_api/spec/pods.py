@@ -6,10 +6,10 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, field_validator
 
-from gvm_api.base import SpecPart
+from gvm_api.base import SpecPart, rule
 from gvm_api.errors import SpecError
 from gvm_api.spec.affects import Pods
-from gvm_api.spec.rules.hardware import POD, RESOURCES
+from gvm_api.spec.rules.hardware import POD, RESOURCES, limits_cover_requests
 from gvm_api.spec.values import Name, first_duplicate, gpus_in
 
 KubernetesObject = dict[str, Any]
@@ -73,6 +73,8 @@ class ResourcesSpec(SpecPart):
             except SpecError as error:
                 raise SpecError("", f"{name} {error.reason}", error.fix) from None
         return quantities
+
+    _limits_cover_requests = rule(limits_cover_requests)
 
     @property
     def num_gpus(self) -> int:

@@ -37,12 +37,21 @@ OUR_VARIABLES = "GVM_"
 GPUS = ("nvidia.com/gpu.shared", "gpu.intel.com/i915", "gpu.intel.com/xe", "habana.ai/gaudi", "volcano.sh/vgpu-number")
 """Resources that count as GPUs, besides those whose name ends in .com/gpu, and MIG slices."""
 
+_EXPONENTS = {"n": -9, "u": -6, "m": -3, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 _IS_GPU = re.compile(r"\.com/gpu$|^nvidia\.com/mig-|^(" + "|".join(map(re.escape, GPUS)) + ")$")
 
 
 def gpus_in(resources: Mapping[str, str | int]) -> dict[str, str | int]:
     """The resources that are GPUs."""
     return {name: value for name, value in resources.items() if _IS_GPU.search(name)}
+
+
+def amount(quantity: str | int) -> float:
+    """The number that a valid quantity stands for: 0.5 for 500m, and 2048 for 2Ki."""
+    text = str(quantity)
+    if text.endswith("i"):
+        return float(text[:-2]) * (1 << 10 * (1 + "KMGTPE".index(text[-2])))
+    return float(text[:-1] + f"e{_EXPONENTS[text[-1]]}" if text[-1] in _EXPONENTS else text)
 
 
 def first_duplicate(names: Sequence[str]) -> str | None:

@@ -4,7 +4,7 @@ import pickle
 from itertools import combinations
 
 import pytest
-from job_cases import BAD, ON_GPUS, job_with
+from job_cases import BAD, LIMITS_BELOW_REQUESTS, ON_GPUS, ROLES, job_with
 
 from gvm_api import resolved
 from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
@@ -65,6 +65,20 @@ def test_every_broken_rule_carries_field_reason_and_fix_also_to_another_process(
         assert all(error.parts), error
         assert "<" not in str(error)
         assert pickle.loads(pickle.dumps(error)).parts == error.parts
+
+
+@pytest.mark.parametrize("role", ROLES)
+@pytest.mark.parametrize(("name", "limit", "requested"), LIMITS_BELOW_REQUESTS)
+def test_a_limit_below_its_request_is_refused_unless_the_job_was_accepted_before(role, name, limit, requested):
+    def job(low, high):
+        return job_with({f"spec/{role}/resources": {"limits": {name: low}, "requests": {name: high}}})
+
+    assert [str(error) for error in errors_of(job(limit, requested))] == [
+        f"spec.{role}.resources.limits.{name}: {limit} is less than its request of {requested}; raise it, or lower the "
+        "request"
+    ]
+    assert errors_of(job(requested, limit)) == errors_of(job(limit, limit)) == []
+    validate_job(job(limit, requested), is_recorded=True)
 
 
 def test_a_warning_keeps_its_parts_whatever_its_text_contains():

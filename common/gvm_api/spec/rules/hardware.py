@@ -1,9 +1,12 @@
 """Rules for GPUs, memory, pods and volumes."""
 
+from typing import Any
+
+from gvm_api.errors import SpecError
 from gvm_api.job_models import URI
 from gvm_api.rule import Expression, Rule, equals, filled, has, matches, number, value
 from gvm_api.spec.mirror import SECRETS
-from gvm_api.spec.values import GPUS, OUR_VARIABLES, OUR_VOLUMES, SERVED_RANKS, gpus_in
+from gvm_api.spec.values import GPUS, OUR_VARIABLES, OUR_VOLUMES, SERVED_RANKS, amount, gpus_in
 
 _IS_GPU = f"(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in {list(GPUS)})"
 _IS_WHOLE = "string({}[k]).matches('^[0-9]+$')"
@@ -48,6 +51,15 @@ RESOURCES = (
         "set GPUs in limits only",
     ),
 )
+
+
+def limits_cover_requests(resources: Any) -> None:
+    """Kubernetes creates no pod that requests more than its limit. CEL cannot compare quantities in release 1.25."""
+    for name, request in resources.requests.items():
+        if amount(limit := resources.limits.get(name, request)) < amount(request):
+            reason = f"{limit} is less than its request of {request}"
+            raise SpecError(f"limits.{name}", reason, "raise it, or lower the request")
+
 
 POD: tuple[Rule, ...] = (
     Rule(
