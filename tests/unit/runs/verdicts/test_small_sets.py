@@ -80,7 +80,7 @@ def chance_to_show_nothing(set_size):
 
 @pytest.mark.parametrize(("set_size", "stated", "num_runs"), [(10, 0.06, 200), (32, 0.02, 25), (256, 0.02, 25)])
 def test_a_set_that_shows_the_model_to_be_fine_lets_a_curriculum_go_on(set_size, stated, num_runs):
-    """The stated rates are those of docs/tuning.md. Any of 9 pairs of scores may also differ by 3 standard errors."""
+    """The stated rates are in benchmarks/results/collapse.md. 9 pairs of scores may differ by 3 standard errors."""
     rng, training = np.random.default_rng(set_size), [0.8] * 8 + [0.1] * 13
     runs = (follow(rng, training, [rng.uniform(0.5, 0.9)] * 21, prompts=64, set_size=set_size) for _ in range(num_runs))
     chance = chance_to_show_nothing(set_size) + 9 * norm.sf(3)
