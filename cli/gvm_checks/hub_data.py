@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import httpx
+
 from gvm_api.spec import DataSpec
 from gvm_tasks.prompts.cells import Row
 from gvm_tasks.prompts.files.arrow import batch_rows, with_label_names
@@ -61,12 +63,12 @@ def _stream(data: DataSpec, max_rows: int) -> HubPreview:
             if len(rows) >= max_rows or num_bytes > _MAX_BYTES or time.monotonic() > stop_at:
                 split = (builder.info.splits or {}).get(data.split)
                 return HubPreview(rows, split.num_examples or None if split else None)
-    except Exception as error:  # noqa: BLE001 - there are many kinds, and not all of them can be pickled
+    except Exception as error:  # this process ends here; there are many kinds, and not all of them can be pickled
         if type(error) is ValueError and (configs := _configs_to_choose_from(data)):
             fault = f"has no configuration {data.config!r}" if data.config else "has several configurations"
             listed = ", ".join(configs[:_MAX_CONFIGS]) + ", …" * (len(configs) > _MAX_CONFIGS)
-            raise UnknownConfigError(f"{data.path} {fault}; give --dataset-config with one of {listed}") from None
-        raise ValueError(one_line(error)[:300]) from None
+            raise UnknownConfigError(f"{data.path} {fault}; give --dataset-config with one of {listed}") from error
+        raise ValueError(one_line(error)[:300]) from error
     if not rows:
         raise ValueError("it has no rows")
     return HubPreview(rows, len(rows))
@@ -97,5 +99,5 @@ def _configs_to_choose_from(data: DataSpec) -> list[str]:
     try:
         configs: list[str] = get_dataset_config_names(data.path)
         return [] if (data.config or get_dataset_default_config_name(data.path)) in configs else configs
-    except Exception:  # noqa: BLE001 - the caller reports why the data set cannot be read
+    except OSError, ValueError, httpx.HTTPError:  # the caller reports why the data set cannot be read
         return []

@@ -2,10 +2,9 @@
 
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from gvm_api.errors import SpecError, SpecProblem, refusals
@@ -18,12 +17,7 @@ from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_checks.dry_run.findings import Note, Request, cluster_only_warning, not_installed_warning
 from gvm_checks.dry_run.starting import dry_run
 from gvm_checks.model_configuration import cache_configuration, configuration_here, without_adapter
-from gvm_checks.model_support import (
-    check_job_model,
-    check_learner_knows,
-    kernel_warnings,
-    unless_other_image,
-)
+from gvm_checks.model_support import check_job_model, check_learner_knows, kernel_warnings, unless_other_image
 from gvm_checks.queue_checks import queue_warnings
 from gvm_host.model_folder import (
     ambiguous_model,
@@ -81,8 +75,9 @@ def check_job(
     refuse_hidden(job.spec)
     declare_code(job.spec)
     model_copy.refuse_own_model(job)
-    if runs_here:
-        _refuse_models_of_jobs(job)
+    for field, copied in model_copy.models_of(job).items() if runs_here else ():
+        fix = f"run this job there with gvm submit, or give a folder that gvm export {copied.job} has written"
+        raise InvalidJobError([SpecProblem(field, f"{copied.uri!r} is the model of a job in a cluster", fix)])
     if not (runs_here or is_static(static)):
         for model in job.spec.models.values():
             cache_configuration(model)
@@ -90,27 +85,29 @@ def check_job(
     problems: list[SpecProblem] = []
     failed = set()
 
-    def make(*checks: Callable[..., Iterator[SpecProblem]]) -> None:
+    def make(*checks: Iterable[SpecProblem]) -> None:
         for check in checks:
             try:
-                warnings.extend(check(job, runs_here=runs_here))
+                warnings.extend(check)
             except InvalidJobError as error:
                 problems.extend(error.errors)
             except ValueError as error:
                 failed.add(check)
                 problems.append(SpecProblem.of(error))
 
-    data = partial(_data, progress=progress)
+    data = _data(job, runs_here=runs_here, progress=progress)
     make(
-        partial(_model, is_new=pins.is_new),
-        *([_teacher] if trains else []),
-        _chat_template,
+        _model(job, runs_here=runs_here, is_new=pins.is_new),
+        _teacher(job, runs_here=runs_here) if trains else (),
+        _chat_template(job.spec.model.chat_template),
         data,
-        _code,
-        _environment,
-        _one_node_warnings,
-        queue_warnings,
+        _code(job, runs_here=runs_here),
     )
+    if job.spec.environment is None and any(part.type == "environment" for part in job.spec.reward.resolved_parts):
+        fix = "add a class or an agent there"
+        problems.append(SpecProblem("spec.reward", "type environment needs spec.environment", fix))
+    if not runs_here:
+        make(one_node_warnings(job), queue_warnings(job))
     warnings += [*proved_faults(job.spec, trains=trains), *(training_warnings(job.spec) if trains else ())]
     is_new = not (resumes or (runs_here and job.spec.storage.mirror))  # only the learner reads the mirror
     if not (is_static(static) or problems or (is_new and refusals(warnings))):
@@ -124,9 +121,9 @@ def check_job(
             resumed_run=resumed_run,
             pins=pins,
         )
-        make(partial(_dry_run, request=request, is_brief=is_brief, show=show))
+        make(_dry_run(job, request, is_brief=is_brief, show=show))
     elif data not in failed:
-        make(partial(_rows, pins=pins))
+        make(_rows(job, runs_here=runs_here, pins=pins))
     if is_new:
         problems += refusals(warnings)
     if problems:
@@ -134,24 +131,15 @@ def check_job(
     return warnings
 
 
-def _refuse_models_of_jobs(job: GVMTrainingJob) -> None:
-    for field, model in model_copy.models_of(job).items():
-        reason = f"{model.uri!r} is the model of a job in a cluster"
-        fix = f"run this job there with gvm submit, or give a folder that gvm export {model.job} has written"
-        raise InvalidJobError([SpecProblem(field, reason, fix)])
-
-
 def is_static(option: bool) -> bool:
     """Whether `--static` or the environment leaves out the dry run."""
     return option or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")
 
 
-def _dry_run(
-    job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief: bool, show: Show
-) -> Iterator[SpecProblem]:
+def _dry_run(job: GVMTrainingJob, request: Request, *, is_brief: bool, show: Show) -> Iterator[SpecProblem]:
     outputs = list(dry_run(job, request))
     problems = [output.problem for output in outputs if isinstance(output, SpecError)]
-    shown_kinds = () if runs_here else ("untried",) if is_brief and not problems else ("untried", "shown")
+    shown_kinds = () if request.runs_here else ("untried",) if is_brief and not problems else ("untried", "shown")
     for output in outputs:
         if isinstance(output, SpecProblem):
             yield replace(output, is_proved=output.is_proved and request.trains)
@@ -211,8 +199,8 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
             check_model_files(model.path)
 
 
-def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:  # noqa: ARG001 (like the other checks)
-    if (template := job.spec.model.chat_template) is None:
+def _chat_template(template: str | None) -> Iterator[SpecProblem]:
+    if template is None:
         return
     if "messages" not in template:
         raise SpecError(
@@ -281,16 +269,5 @@ def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
                 yield SpecProblem(field, reason, f"write {job.spec.code.path.rstrip('/')}/{inside}")
 
 
-def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:  # noqa: ARG001 (like the other checks)
-    if job.spec.environment is None and any(part.type == "environment" for part in job.spec.reward.resolved_parts):
-        raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
-    return iter(())
-
-
 def _lacks_code(job: GVMTrainingJob) -> bool:
     return job.spec.code is not None and not Path(job.spec.code.path).expanduser().is_dir()
-
-
-def _one_node_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
-    if not runs_here:
-        yield from one_node_warnings(job)

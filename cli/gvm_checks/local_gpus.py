@@ -3,9 +3,7 @@
 import os
 import re
 import sys
-import threading
 from collections.abc import Callable
-from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import takewhile
@@ -13,6 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pynvml
+
+from gvm_checks.deadline import call_within
 
 VARIABLE = "CUDA_VISIBLE_DEVICES"
 DRIVER = 580
@@ -89,23 +89,16 @@ def detect_gpus() -> LocalGpus:
 
 def _ask_driver() -> tuple[str, list[LocalGpu]]:
     """The driver's version and its GPUs. Nothing if it is missing, fails or hangs."""
-    answer: Future[tuple[str, list[LocalGpu]]] = Future()
 
-    def ask() -> None:
+    def ask() -> tuple[str, list[LocalGpu]]:
+        pynvml.nvmlInit()
         try:
-            pynvml.nvmlInit()
-            try:
-                result = pynvml.nvmlSystemGetDriverVersion(), _listed_gpus()
-            finally:
-                pynvml.nvmlShutdown()
-        except pynvml.NVMLError as error:
-            answer.set_exception(error)
-        else:
-            answer.set_result(result)
+            return pynvml.nvmlSystemGetDriverVersion(), _listed_gpus()
+        finally:
+            pynvml.nvmlShutdown()
 
-    threading.Thread(target=ask, daemon=True).start()  # a call to a GPU that is stuck never returns
     try:
-        return answer.result(_TIMEOUT_SECONDS)
+        return call_within(_TIMEOUT_SECONDS, ask)
     except TimeoutError:
         _warn_once(f"NVIDIA's driver did not answer within {_TIMEOUT_SECONDS} s")
     except pynvml.NVMLError as error:

@@ -65,11 +65,8 @@ def read_chat_template(model: ModelSpec) -> str | None:
     for name in ("chat_template.jinja", "chat_template.json", "tokenizer_config.json"):
         with suppress(OSError, ValueError):  # the next file may have them
             file = _fetch_from_hub(model, name) if is_hub_id(model.path) else Path(model.path, name)
-            if (
-                template := _read_json_object(file).get("chat_template")
-                if file.suffix == ".json"
-                else file.read_text("utf-8")
-            ):
+            is_json = file.suffix == ".json"
+            if template := _read_json_object(file).get("chat_template") if is_json else file.read_text("utf-8"):
                 return str(template)
     return None
 
@@ -133,11 +130,8 @@ def _fetch_from_hub(model: ModelSpec, name: str = _FILE, *, option: str = "--mod
     try:
         from huggingface_hub import hf_hub_download
     except ImportError as error:
-        raise SpecError(
-            "spec.model.path",
-            f"{model.path!r} is on the hub, and huggingface_hub is not installed",
-            f"run gvm setup, or {by_hand}",
-        ) from error
+        reason = f"{model.path!r} is on the hub, and huggingface_hub is not installed"
+        raise SpecError("spec.model.path", reason, f"run gvm setup, or {by_hand}") from error
     logging.getLogger("huggingface_hub").setLevel(logging.ERROR)  # it logs every attempt
     try:
         return Path(hf_hub_download(model.path, name, revision=model.revision, etag_timeout=_TIMEOUT_SECONDS))

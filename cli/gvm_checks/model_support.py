@@ -153,17 +153,13 @@ def _runs_in_vllm(code: Any, model: ModelSpec) -> bool:
     """Whether vLLM can run this model class of transformers. It has to replace the attention of every layer."""
     if not hasattr(sys.modules[code.__module__], "ALL_ATTENTION_FUNCTIONS"):
         return False
-    text = _parsed_configuration(model).get_text_config()
-    layer_types = getattr(text, "layer_types", None) or getattr(text, "layers_block_type", None) or ()
-    is_compatible = code.is_backend_compatible() or code._can_set_attn_implementation()
-    return bool(is_compatible) and _WITHOUT_ATTENTION.isdisjoint(layer_types)
-
-
-def _parsed_configuration(model: ModelSpec) -> Any:
     from gvm_trainer.engine.model.model_check import read_config  # importing torch takes seconds
 
     base = without_adapter(model)
-    return read_config(model, base.path, revision=base.revision)
+    text = read_config(model, base.path, revision=base.revision).get_text_config()
+    layer_types = getattr(text, "layer_types", None) or getattr(text, "layers_block_type", None) or ()
+    is_compatible = code.is_backend_compatible() or code._can_set_attn_implementation()
+    return bool(is_compatible) and _WITHOUT_ATTENTION.isdisjoint(layer_types)
 
 
 def _has_other_plugins() -> bool:

@@ -33,9 +33,9 @@ def workload_warnings(job: GVMTrainingJob, queued: Manifest) -> Iterator[SpecPro
     yield from queue_labels.warnings(_stored(job))
 
 
-def queue_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
+def queue_warnings(job: GVMTrainingJob) -> Iterator[SpecProblem]:
     """The `workload_warnings` of a job for a cluster. Raises like `workload_of`."""
-    if runs_here or not queue_labels.queue_of(_stored(job)):
+    if not queue_labels.queue_of(_stored(job)):
         return
     children = manifests.children(job, cluster_site(job, Images()), token="")
     if queued := workload_of(job, children):

@@ -6,7 +6,7 @@ import sys
 
 from gvm_checks.dry_run.episodes import try_episodes
 from gvm_checks.dry_run.findings import Note, Output, Request, Say, as_line
-from gvm_checks.dry_run.objective import try_objective
+from gvm_checks.dry_run.objective import try_functions, try_teacher
 from gvm_checks.dry_run.prompts import try_prompts
 from gvm_checks.dry_run.rewards import try_rewards
 from gvm_checks.dry_run.sft import try_sft
@@ -26,7 +26,8 @@ async def dry_run(request: Request, say: Say) -> None:
         await try_sft(request, tokenizer, loaded, say)
     try_weights(request, say)
     if request.trains:
-        await try_objective(request, tokenizer, say)
+        await try_teacher(request, tokenizer, say)
+        try_functions(request, say)
 
 
 def main() -> None:

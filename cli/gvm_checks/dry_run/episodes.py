@@ -5,21 +5,15 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 import numpy as np
 
 from gvm_api.errors import SpecProblem
-from gvm_checks.dry_run.findings import (
-    STEP_SECONDS,
-    Note,
-    Request,
-    Say,
-    load_failure,
-    not_installed_warning,
-)
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, load_failure, not_installed_warning
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.rendered import shown_prompt
+from gvm_checks.dry_run.tokenizer import Tokenizer
 from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.prompt import Prompt
@@ -31,9 +25,6 @@ from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.math.answers import inside_tags
 from gvm_tasks.workers.text import CallError
 from gvm_tasks.workers.worker import LostError
-
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
 
 ResponseKind = Literal["right", "in the form", "wrong", "evasive"]
 """A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
@@ -51,11 +42,7 @@ class Attempt(NamedTuple):
 
 
 async def try_episodes(
-    request: Request,
-    tokenizer: PreTrainedTokenizerBase | None,
-    writer: Writer,
-    examples: Sequence[Example],
-    say: Say,
+    request: Request, tokenizer: Tokenizer | None, writer: Writer, examples: Sequence[Example], say: Say
 ) -> list[Attempt]:
     """The attempts for the rewards. Tools are loaded but not called. An agent may call anything, so it is not run."""
     environment_spec = request.spec.environment
@@ -75,15 +62,10 @@ async def try_episodes(
 def made_up_attempts(examples: Sequence[Example], writer: Writer, *, is_episode: bool = False) -> list[Attempt]:
     """Correct responses to each example, a wrong one and an evasive one."""
     return [
-        _attempt(example, text, kind, writer, is_episode=is_episode)
+        made_up_attempt(example, text, kind, writer, is_episode=is_episode)
         for example in examples
         for text, kind in replies(example).items()
     ]
-
-
-def evasive_attempt(example: Example, writer: Writer, *, is_episode: bool) -> Attempt:
-    """A response that gives no answer."""
-    return _attempt(example, EVASIVE, "evasive", writer, is_episode=is_episode)
 
 
 def answer_text(example: Example) -> str:
@@ -105,8 +87,8 @@ def replies(example: Example) -> dict[str, ResponseKind]:
     return responses
 
 
-def _attempt(example: Example, reply: str, kind: ResponseKind, writer: Writer, *, is_episode: bool) -> Attempt:
-    """In an episode, stop texts usually end the calls of tools, so the last turn has none."""
+def made_up_attempt(example: Example, reply: str, kind: ResponseKind, writer: Writer, *, is_episode: bool) -> Attempt:
+    """A response with this reply. An episode's last turn has no stop text, as those usually end calls of tools."""
     rollout = writer.reply(example.prompt, reply, stop="" if is_episode else None)
     messages = [{"role": "assistant", "content": rollout.text}]
     ending = Ending(messages=messages, transcript=rollout.text, reward=None, state=None)
@@ -114,11 +96,7 @@ def _attempt(example: Example, reply: str, kind: ResponseKind, writer: Writer, *
 
 
 async def _play_episodes(
-    request: Request,
-    tokenizer: PreTrainedTokenizerBase | None,
-    writer: Writer,
-    examples: Sequence[Example],
-    say: Say,
+    request: Request, tokenizer: Tokenizer | None, writer: Writer, examples: Sequence[Example], say: Say
 ) -> list[Attempt] | None:
     """Load the environment, and play its episodes. None if that is not possible."""
     spec, environment_spec = request.spec, request.spec.environment
@@ -171,7 +149,7 @@ def _failure(error: ValueError, request: Request, name: str) -> SpecProblem | Va
 class _Script:
     """A policy that writes one text, and ends its turn."""
 
-    tokenizer: PreTrainedTokenizerBase
+    tokenizer: Tokenizer
     text: str
     max_tokens: int
     read: ModelInput = ()

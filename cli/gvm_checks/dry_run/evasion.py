@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from gvm_api.errors import SpecProblem
 from gvm_api.spec.reward import RewardPart, is_verdict
-from gvm_checks.dry_run.episodes import EVASIVE, Attempt, evasive_attempt
+from gvm_checks.dry_run.episodes import EVASIVE, Attempt, made_up_attempt
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.rewards import Verdict, Verifier
@@ -30,7 +30,7 @@ async def evasion_warning(
     for example in _other_rows(first.example, time.monotonic() + seconds):
         if part.type == "python" and await verifier.calls_service(part.name):  # which may cost money
             break
-        attempt = evasive_attempt(example, writer, is_episode=first.ending is not None)
+        attempt = made_up_attempt(example, EVASIVE, "evasive", writer, is_episode=first.ending is not None)
         verdict = await verifier.score(replace(example.prompt, rewards=(part.name,)), attempt.rollout, attempt.ending)
         accepts[example.row.problem.number] = verdict.outcome == "accepted"
     numbers = [number for number, is_accepted in accepts.items() if is_accepted]

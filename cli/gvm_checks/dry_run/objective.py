@@ -1,34 +1,24 @@
 """Compares the teacher with the policy, and tries the user's own loss and advantage."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecProblem
+from gvm_api.spec import ModelSpec
 from gvm_api.spec.teacher import TEACHER
-from gvm_checks.dry_run.findings import (
-    STEP_SECONDS,
-    Note,
-    Request,
-    Say,
-    load_failure,
-    not_installed_warning,
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, load_failure, not_installed_warning
+from gvm_checks.dry_run.tokenizer import (
+    DOWNLOAD_SECONDS,
+    NoTokenizerError,
+    Tokenizer,
+    tokenizer_errors,
+    tokenizer_folder,
+    tokenizer_of,
 )
-from gvm_checks.dry_run.tokenizer import DOWNLOAD_SECONDS, tokenizer_folder
 from gvm_host.model_folder import base_of, is_hub_id
-from gvm_tasks.prompts.files.formats import one_line
-
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
 
 
-async def try_objective(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> None:
-    """Try the parts of `algorithm` that the user provides."""
-    await _try_teacher(request, tokenizer, say)
-    _try_functions(request, say)
-
-
-async def _try_teacher(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> None:
-    """Compare vocabularies and end tokens. Never downloads weights."""
+async def try_teacher(request: Request, tokenizer: Tokenizer | None, say: Say) -> None:
+    """Compare the teacher's vocabulary and end tokens with the policy's. Never downloads weights."""
     if (teacher := request.spec.algorithm.teacher) is None:
         return
     say(Note("step", "comparing the teacher with the policy", DOWNLOAD_SECONDS + STEP_SECONDS))
@@ -51,8 +41,7 @@ async def _try_teacher(request: Request, tokenizer: PreTrainedTokenizerBase | No
         say(SpecProblem.of(error))
 
 
-def _compare_files(request: Request, tokenizer: PreTrainedTokenizerBase, say: Say) -> None:
-    from gvm_tasks.prompts.tokenizer import load_tokenizer
+def _compare_files(request: Request, tokenizer: Tokenizer, say: Say) -> None:
     from gvm_trainer.factory.checks import check_tokens
 
     spec, model = request.spec, request.spec.teacher_model
@@ -60,21 +49,22 @@ def _compare_files(request: Request, tokenizer: PreTrainedTokenizerBase, say: Sa
     if not is_hub_id(model.path) and not Path(model.path).is_dir():  # there is a warning about that already
         return
     try:
-        policy_folder, teacher_folder = (
-            tokenizer_folder(source.path, source.revision) for source in (spec.model, model)
-        )
-        teacher_tokenizer = load_tokenizer(model.model_copy(update={"path": teacher_folder}))
-        policy_folder, teacher_folder = (
-            tokenizer_folder(*base) if (base := base_of(path)) else path for path in (policy_folder, teacher_folder)
-        )
-    except Exception as error:  # noqa: BLE001 - `tokenizers` raises a bare Exception, the hub's client many kinds
-        say(Note("untried", f"{TEACHER}, because {model.path!r} gave no tokenizer ({one_line(error)[:200]})"))
+        teacher_tokenizer, folders = tokenizer_of(model), (_base_folder(spec.model), _base_folder(model))
+    except NoTokenizerError as error:
+        say(Note("untried", f"{TEACHER}, because {model.path!r} gave no tokenizer ({error})"))
         return
-    for warning in check_tokens(spec, tokenizer, teacher_tokenizer, folders=(policy_folder, teacher_folder)):
+    for warning in check_tokens(spec, tokenizer, teacher_tokenizer, folders=folders):
         say(warning)
 
 
-def _try_functions(request: Request, say: Say) -> None:
+@tokenizer_errors()
+def _base_folder(model: ModelSpec) -> str:
+    """The folder with the configuration of the model, or of an adapter's model."""
+    folder = tokenizer_folder(model.path, model.revision)
+    return tokenizer_folder(*base) if (base := base_of(folder)) else folder
+
+
+def try_functions(request: Request, say: Say) -> None:
     """Import each function and call it on made-up responses, as the learner does when it starts."""
     for field, name in request.spec.algorithm.own_functions.items():
         if not request.has_code:

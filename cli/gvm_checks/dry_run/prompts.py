@@ -3,26 +3,23 @@
 import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from gvm_api.spec import JobSpec
 from gvm_checks.dry_run.findings import Note, Request, Say
 from gvm_checks.dry_run.rendered import lost_text, shown_messages, shown_prompt
-from gvm_checks.dry_run.response_limit import ResponseLimit
+from gvm_checks.dry_run.response_limit import long_answers
 from gvm_checks.dry_run.task import Task, task_warnings
 from gvm_checks.dry_run.task.answers import right_response, wrong_response
 from gvm_checks.dry_run.task.parts import unstated_parts
 from gvm_checks.dry_run.task.sample import TaskRow
-from gvm_checks.dry_run.tokenizer import num_embeddings
+from gvm_checks.dry_run.tokenizer import Tokenizer, num_embeddings
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.file_checks import check_files, check_problems, is_here
 from gvm_tasks.prompts.job_problems import JobProblems, read_problems
 from gvm_tasks.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem, Problems
 from gvm_tasks.prompts.rows import by_field, is_missing
-
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
 
 READING_SECONDS = 240.0
 """Enough for several million rows."""
@@ -58,7 +55,7 @@ class Example(NamedTuple):
         return self.data.problems.rows.where(self.row.problem.number)
 
 
-def try_prompts(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> list[Example]:
+def try_prompts(request: Request, tokenizer: Tokenizer | None, say: Say) -> list[Example]:
     """The first, middle and last row of each data set on this machine. None at all if a row is faulty."""
     spec = request.spec
     say(Note("step", "reading the data sets", READING_SECONDS))
@@ -78,21 +75,15 @@ def try_prompts(request: Request, tokenizer: PreTrainedTokenizerBase | None, say
         return []
 
 
-def _examples(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Say) -> list[Example]:
+def _examples(request: Request, tokenizer: Tokenizer | None, say: Say) -> list[Example]:
     spec = request.spec
     problems = read_problems(spec, request.pins, is_wanted=is_here)
     sets = [*problems.training, *problems.evaluation.values()]
-    chosen: list[list[tuple[Problem, Prompt]]] = []
     if tokenizer is None:
         warnings = check_problems(problems)
         data_sets = [DataSet(each, each.chosen or each.rows.numbers) for each in sets]
-        for problem_set, source in zip(
-            sets,
-            [*(source_problems.source for source_problems in problems.training), *problems.evaluation],
-            strict=True,
-        ):
-            sampled = filter(None, map(problem_set.at, _evenly_spaced(problem_set.chosen or problem_set.rows.numbers)))
-            chosen.append([(problem, problem_set.prompt(problem, source=source)) for problem in sampled])
+        sources = [*(each.source for each in problems.training), *problems.evaluation]
+        chosen = list(map(_unrendered, data_sets, sources, strict=True))
     else:
         # These need transformers.
         from gvm_tasks.prompts.loading import prompts_of
@@ -114,27 +105,23 @@ def _examples(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: 
         data_sets = [DataSet(part.problems, part.numbers, part) for part in parts]
         chosen = [[(part.problem_at(at), part[at]) for at in _evenly_spaced(range(len(part)))] for part in parts]
     examples: list[Example] = []
-    tasks = [
-        Task(problem_set, prompt) for problem_set, prompt in zip(sets, _system_prompts(spec, problems), strict=True)
-    ]
+    tasks = map(Task, sets, _system_prompts(spec, problems), strict=True)
+    by_name = {part.name: part for part in spec.reward.resolved_parts}
     for at, (task, pairs) in enumerate(zip(tasks, chosen, strict=True)):
-        by_name = {part.name: part for part in spec.reward.resolved_parts}
         reward_parts = [by_name[name] for name in task.problems.rewards or spec.reward.deciding_first]
         for problem, prompt in pairs:
             row, deciding = task.row(problem), reward_parts[0]
             right, wrong = right_response(row, deciding), wrong_response(row, deciding, task)
             other = next((each.final for each in task.rows if row.final.casefold() not in each.final.casefold()), "")
             examples.append(Example(row, prompt, data_sets[at], at < len(problems.training), right, wrong, other))
-        if task.problems.chosen is None or all(
-            task.problems.rows is not problem_set.rows for problem_set in problems.training
-        ):
+        if task.problems.chosen is None or all(task.problems.rows is not each.rows for each in problems.training):
             warnings += task_warnings(task, reward_parts, has_environment=spec.environment is not None)
             for message in unstated_parts(task, reward_parts, is_new=request.trains and not request.resumes):
                 say(message)
         if tokenizer is not None:
             warnings += itertools.islice(lost_text(task.problems, pairs, tokenizer), 1)
             evaluation_set = [*(None for _ in problems.training), *problems.evaluation][at]
-            warnings += ResponseLimit(spec, tokenizer).long_answers(task, reward_parts[0], evaluation_set)
+            warnings += long_answers(spec, tokenizer, task, reward_parts[0], evaluation_set)
     for warning in warnings:
         say(warning)
     for fact in problems.facts():
@@ -153,6 +140,11 @@ def _examples(request: Request, tokenizer: PreTrainedTokenizerBase | None, say: 
         for note in unseen_columns(problem_set, in_examples, has_tools=has_tools):
             say(note)
     return examples
+
+
+def _unrendered(data: DataSet, source: str) -> list[tuple[Problem, Prompt]]:
+    sampled = filter(None, map(data.problems.at, _evenly_spaced(data.numbers)))
+    return [(problem, data.problems.prompt(problem, source=source)) for problem in sampled]
 
 
 def _system_prompts(spec: JobSpec, problems: JobProblems) -> list[str | None]:

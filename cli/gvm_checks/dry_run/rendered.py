@@ -3,24 +3,21 @@
 import re
 import textwrap
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecProblem
 from gvm_checks.dry_run.findings import Note
+from gvm_checks.dry_run.tokenizer import Tokenizer
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import TokenIds
 from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_tasks.prompts.cells import IMAGE_MARK, Message
 from gvm_tasks.prompts.problems import Problem, Problems
 
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
-
 _LONGEST_SHOWN, _SHORTEST_PART = 3000, 200
 _MOST_SEQUENCES = 3
 
 
-def shown_prompt(where: str, token_ids: ModelInput, tokenizer: PreTrainedTokenizerBase) -> Note:
+def shown_prompt(where: str, token_ids: ModelInput, tokenizer: Tokenizer) -> Note:
     """A prompt as its tokens spell it, which also shows what the tokenizer has lost."""
     text = str(tokenizer.decode(list(token_ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))
     if placed := placed_in(token_ids):
@@ -31,9 +28,7 @@ def shown_prompt(where: str, token_ids: ModelInput, tokenizer: PreTrainedTokeniz
     return Note("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
 
 
-def shown_example(
-    where: str, sequences: Sequence[Sequence[tuple[TokenIds, bool]]], tokenizer: PreTrainedTokenizerBase
-) -> Note:
+def shown_example(where: str, sequences: Sequence[Sequence[tuple[TokenIds, bool]]], tokenizer: Tokenizer) -> Note:
     """An example of `sft`. Each of its sequences consists of parts, which are learned or not."""
     lengths = [(len(tokens), is_learned) for parts in sequences for tokens, is_learned in parts]
     num_tokens, num_learned = sum(n for n, _ in lengths), sum(n for n, is_learned in lengths if is_learned)
@@ -71,9 +66,10 @@ def _indented(text: str) -> str:
 
 
 def lost_text(
-    problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: PreTrainedTokenizerBase
+    problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: Tokenizer
 ) -> Iterator[SpecProblem]:
     """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
+    field = f"{problems.field_name}.path"
     for problem, prompt in pairs:
         where, text = problems.rows.where(problem.number), "".join(prompt.text.split())
         cells = dict(zip((placeholder.column for placeholder in problems.placeholders), problem.values, strict=True))
@@ -81,16 +77,10 @@ def lost_text(
             cells[problems.data.prompt_field] = problem.question
         for column, value in cells.items():
             if not all("".join(part.split()) in text for part in value.split(IMAGE_MARK)):
-                yield SpecProblem(
-                    f"{problems.field_name}.path",
-                    f"{where}: the chat template cuts or changes the column {column!r}",
-                    "check spec.model.chatTemplate",
-                )
-        unknown = tokenizer.unk_token_id
-        if unknown is not None and unknown in prompt.token_ids and str(tokenizer.unk_token) not in prompt.text:
-            is_frame = unknown in (tokenizer.bos_token_id, tokenizer.eos_token_id)
-            if not is_frame:
-                yield SpecProblem(
-                    f"{problems.field_name}.path",
-                    f"{where}: the tokenizer does not know some characters, so the model reads {tokenizer.unk_token}",
-                )
+                reason = f"{where}: the chat template cuts or changes the column {column!r}"
+                yield SpecProblem(field, reason, "check spec.model.chatTemplate")
+        unknown, spelt = tokenizer.unk_token_id, str(tokenizer.unk_token)
+        is_frame = unknown in (tokenizer.bos_token_id, tokenizer.eos_token_id)
+        if unknown in prompt.token_ids and spelt not in prompt.text and not is_frame:
+            reason = f"{where}: the tokenizer does not know some characters, so the model reads {spelt}"
+            yield SpecProblem(field, reason)

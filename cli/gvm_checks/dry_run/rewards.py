@@ -15,14 +15,7 @@ from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_checks.dry_run.episodes import REASONING, Attempt, replies
 from gvm_checks.dry_run.evasion import evasion_warning
-from gvm_checks.dry_run.findings import (
-    STEP_SECONDS,
-    Note,
-    Request,
-    Say,
-    load_failure,
-    not_installed_warning,
-)
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, load_failure, not_installed_warning
 from gvm_checks.dry_run.incentives import incentive_warnings
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.thresholds import accepted_wrong_answer, confusion, judged_pairs, plausible_miss
@@ -55,7 +48,7 @@ async def try_rewards(request: Request, writer: Writer, attempts: Sequence[Attem
             continue
         if not _is_worth_loading(request, part, part_attempts):
             continue
-        say(Note("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
+        say(Note("step", f"trying {field} ({part.function or part.type})", STEP_SECONDS))
         try:
             verifier = Verifier(with_only_part(reward, at), request.spec, is_watched=True)
         except ValueError as error:
@@ -177,10 +170,6 @@ def _has_verdicts(part: RewardPart, values: Sequence[float]) -> bool:
     return part.defines_correct or all(map(is_verdict, values))
 
 
-def _name(part: RewardPart) -> str:
-    return part.function or part.type
-
-
 def _reason_to_skip(request: Request, part: RewardPart, field: str) -> Note | SpecProblem | None:
     if part.type == "http" and not request.calls_services:
         return Note("untried", f"the service of {field}; add --call-services to send it a few rows")
@@ -229,9 +218,8 @@ async def _judge_attempts(
         verdicts: list[Verdict] = []
         for start in range(0, len(members), size):  # responses are repeated to fill a group
             filled = list(itertools.islice(itertools.cycle(members), start, start + size))
-            verdicts += (await reward.score_group(replace(prompt, rewards=(part.name,)), filled))[
-                : len(members) - start
-            ]
+            scored = await reward.score_group(replace(prompt, rewards=(part.name,)), filled)
+            verdicts += scored[: len(members) - start]
         decides = (prompt.rewards or reward.spec.deciding_first)[0] == part.name
         judged += [
             (attempt, verdict)
@@ -239,9 +227,8 @@ async def _judge_attempts(
             if decides or verdict.cause != Cause("no_value")  # TRL's "does not apply"
         ]
         num_timeouts += verdicts[0].outcome == "timeout"
-        if num_timeouts >= _MOST_TIMEOUTS:
-            break
-        if part.type == "http" and verdicts[0].reward is None:  # each failure takes all its retries
+        is_service_down = part.type == "http" and verdicts[0].reward is None  # each failure takes all its retries
+        if num_timeouts >= _MOST_TIMEOUTS or is_service_down:
             break
     return judged
 

@@ -5,7 +5,6 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
-from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
@@ -14,7 +13,7 @@ from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say
 from gvm_checks.dry_run.prompts import READING_SECONDS, unseen_columns
 from gvm_checks.dry_run.rendered import lost_text, shown_example
 from gvm_checks.dry_run.rewards import with_only_part
-from gvm_checks.dry_run.tokenizer import num_embeddings, weights_folder
+from gvm_checks.dry_run.tokenizer import Tokenizer, num_embeddings, weights_folder
 from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
@@ -26,9 +25,6 @@ from gvm_tasks.rewards.stop_texts import through_stop
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.rows import NUMBER, OnProgress, WorkedRows, rows_warning, worked_rows
 
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
-
 _JUDGING_SECONDS = 20.0
 _MOST_JUDGED, _MOST_SENT = 10_000, 8
 _MOST_TOKENS = 2_000_000
@@ -38,7 +34,7 @@ _READING = "reading the examples of spec.sft"
 _Response = tuple[WorkedRow, Prompt, Rollout]
 
 
-async def try_sft(request: Request, tokenizer: PreTrainedTokenizerBase | None, loaded: Iterable[str], say: Say) -> None:
+async def try_sft(request: Request, tokenizer: Tokenizer | None, loaded: Iterable[str], say: Say) -> None:
     """Name the rows that are left out or rejected. `loaded` names the reward's parts that work on this machine."""
     spec = request.spec
     assert spec.sft is not None
@@ -69,7 +65,7 @@ async def try_sft(request: Request, tokenizer: PreTrainedTokenizerBase | None, l
         say(Note("untried", "the reward on the examples of spec.sft, of which it could judge none"))
 
 
-async def _episode_tools(request: Request, tokenizer: PreTrainedTokenizerBase) -> EpisodeTools | None:
+async def _episode_tools(request: Request, tokenizer: Tokenizer) -> EpisodeTools | None:
     """None if the environment cannot be loaded here, for which `try_episodes` has given the reason."""
     if request.spec.environment is None:
         return {}
@@ -135,7 +131,7 @@ def _untokenised(spec: JobSpec, say: Say, on_progress: OnProgress) -> tuple[str,
 
 
 def _tokenised(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, tools: EpisodeTools, say: Say, on_progress: OnProgress
+    spec: JobSpec, tokenizer: Tokenizer, tools: EpisodeTools, say: Say, on_progress: OnProgress
 ) -> tuple[str, Iterator[_Response]]:
     # These need transformers.
     from gvm_tasks.prompts.lazy_prompts import rendered_prompt
@@ -192,9 +188,6 @@ def _report_rows(spec: JobSpec, rows: WorkedRows, warnings: Iterable[SpecProblem
         has_tools = spec.dataset.show_tools is not False and any(
             row.problem.tools for row in rows.at(rows.places[:100])
         )
-        for note in unseen_columns(
-            rows.sets[0],
-            (*rows.columns, *rows.sft.columns, *(rows.schema_columns if has_tools else ())),
-            has_tools=has_tools,
-        ):
+        in_examples = (*rows.columns, *rows.sft.columns, *(rows.schema_columns if has_tools else ()))
+        for note in unseen_columns(rows.sets[0], in_examples, has_tools=has_tools):
             say(note)

@@ -1,4 +1,4 @@
-"""Looks for a wrong answer that a user's reward accepts. Note none proves nothing, so it derives no threshold."""
+"""Looks for a wrong answer that a user's reward accepts. Finding none proves nothing, so it derives no threshold."""
 
 import re
 import string
@@ -10,7 +10,7 @@ from typing import NamedTuple
 from gvm_api.errors import SpecProblem
 from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import quoted
-from gvm_checks.dry_run.episodes import REASONING, Attempt, ResponseKind, answer_text
+from gvm_checks.dry_run.episodes import REASONING, Attempt, ResponseKind, answer_text, made_up_attempt
 from gvm_checks.dry_run.findings import Note
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.task.answers import USUAL_FORMS
@@ -99,9 +99,8 @@ async def plausible_miss(verifier: Verifier, part: RewardPart, writer: Writer, p
 async def _scored(
     verifier: Verifier, part: RewardPart, writer: Writer, example: Example, kind: ResponseKind, response: str
 ) -> Scored | None:
-    prompt = replace(example.prompt, rewards=(part.name,))
-    attempt = Attempt(example, kind, writer.reply(prompt, response), None)
-    verdict = await verifier.score(prompt, attempt.rollout)
+    attempt = made_up_attempt(example, response, kind, writer, is_episode=False)
+    verdict = await verifier.score(replace(example.prompt, rewards=(part.name,)), attempt.rollout)
     value = verdict.parts.get(part.name, verdict.reward)
     return None if value is None else Scored(value, attempt, verdict)
 

@@ -2,22 +2,18 @@
 
 import json
 import sys
-import threading
-from concurrent.futures import Future
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import ModelSpec
-from gvm_checks.dry_run.findings import (
-    STEP_SECONDS,
-    Note,
-    Request,
-    Say,
-    not_installed_warning,
-)
+from gvm_checks.deadline import call_within
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, not_installed_warning
 from gvm_checks.dry_run.weights import models_to_load
 from gvm_host.model_folder import base_of, has_tokenizer, is_hub_id
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.prompts.file_checks import is_here
 from gvm_tasks.prompts.files.formats import one_line
 
@@ -28,8 +24,24 @@ _FILES = ("*config.json", "*token*.json", "tekken.json", "vocab.*", "merges.txt"
 _TEMPLATES = ("*.jinja", "chat_template.json")
 DOWNLOAD_SECONDS = 20.0
 
+type Tokenizer = PreTrainedTokenizerBase
+"""Names the class without importing transformers, which takes seconds and may be missing."""
 
-def find_tokenizer(request: Request, say: Say) -> PreTrainedTokenizerBase | None:
+
+class NoTokenizerError(Exception):
+    """A model's tokenizer cannot be downloaded or loaded here. Its `__cause__` says why."""
+
+
+@contextmanager
+def tokenizer_errors() -> Iterator[None]:
+    """Raise `NoTokenizerError` instead, because `tokenizers` raises a bare Exception, and the hub many kinds."""
+    try:
+        yield
+    except Exception as error:
+        raise NoTokenizerError(one_line(error)[:200]) from error
+
+
+def find_tokenizer(request: Request, say: Say) -> Tokenizer | None:
     """The tokenizer that the learner will load. None if there is nothing to render, or after saying why."""
     spec, model = request.spec, request.spec.model
     if not all(map(is_here, spec.dataset.sets)) and spec.environment is None and spec.algorithm.teacher is None:
@@ -45,30 +57,35 @@ def find_tokenizer(request: Request, say: Say) -> PreTrainedTokenizerBase | None
         # Stops transformers from importing torch, which takes longer than all the rest. Workers are unaffected.
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
     try:
-        folder = tokenizer_folder(model.path, model.revision)
-        from gvm_tasks.prompts.tokenizer import load_tokenizer
-
-        return load_tokenizer(model.model_copy(update={"path": folder}), request.pins)
-    except Exception as error:  # noqa: BLE001 - `tokenizers` raises a bare Exception, the hub's client many kinds
-        cause = one_line(error)[:200]
+        return tokenizer_of(model, request.pins)
+    except NoTokenizerError as cause:
+        error = cause.__cause__
         may_need_torch = isinstance(error, ImportError | NameError | AttributeError)
         if isinstance(error, ModuleNotFoundError) and error.name != "torch":
             say(not_installed_warning("the chat template was", error.name))
         elif Path(model.path, "tokenizer.json").is_file() and not may_need_torch:
-            reason = f"its tokenizer cannot be loaded ({cause})"
-            say(SpecError("spec.model.path", reason, "save it again"))
+            say(SpecError("spec.model.path", f"its tokenizer cannot be loaded ({cause})", "save it again"))
         else:
             say(Note("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
     return None
 
 
-def weights_folder(model: ModelSpec, tokenizer: PreTrainedTokenizerBase) -> str:
+@tokenizer_errors()
+def tokenizer_of(model: ModelSpec, pins: RunPins = NEW_RUN) -> Tokenizer:
+    """The tokenizer of a model in a folder or on the hub. Raises `NoTokenizerError`."""
+    folder = tokenizer_folder(model.path, model.revision)
+    from gvm_tasks.prompts.tokenizer import load_tokenizer  # importing transformers takes seconds
+
+    return load_tokenizer(model.model_copy(update={"path": folder}), pins)
+
+
+def weights_folder(model: ModelSpec, tokenizer: Tokenizer) -> str:
     """The folder with the configuration of the model or of an adapter's base. It need not have the weights."""
     base = base_of(model.path)
     return base[0] if base and Path(base[0]).is_dir() else str(tokenizer.name_or_path)
 
 
-def num_embeddings(model: ModelSpec, tokenizer: PreTrainedTokenizerBase) -> int | None:
+def num_embeddings(model: ModelSpec, tokenizer: Tokenizer) -> int | None:
     """The size of the model's vocabulary. None if its configuration is not on this machine."""
     if not (file := Path(weights_folder(model, tokenizer), "config.json")).is_file():
         return None
@@ -95,18 +112,13 @@ def _from_hub(repository: str, revision: str | None) -> str:
     cached = try_to_load_from_cache(repository, "tokenizer.json", revision=revision)
     if isinstance(cached, str) and Path(cached).with_name("tokenizer_config.json").is_file():
         return str(Path(cached).parent)
-    folder: Future[str] = Future()
     disable_progress_bars()
 
-    def download() -> None:
-        try:  # templates first, so that a folder with a tokenizer has them
-            snapshot_download(repository, revision=revision, allow_patterns=list(_TEMPLATES))
-            folder.set_result(snapshot_download(repository, revision=revision, allow_patterns=list(_FILES)))
-        except Exception as error:  # noqa: BLE001 - the waiting thread raises it
-            folder.set_exception(error)
+    def download() -> str:  # templates first, so that a folder with a tokenizer has them
+        snapshot_download(repository, revision=revision, allow_patterns=list(_TEMPLATES))
+        return snapshot_download(repository, revision=revision, allow_patterns=list(_FILES))
 
-    threading.Thread(target=download, daemon=True).start()
     try:
-        return folder.result(DOWNLOAD_SECONDS)
+        return call_within(DOWNLOAD_SECONDS, download)
     except TimeoutError as error:
         raise TimeoutError(f"the hub took longer than {DOWNLOAD_SECONDS:g} s") from error

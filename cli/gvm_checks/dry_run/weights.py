@@ -2,17 +2,12 @@
 
 import json
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import ModelSpec
-from gvm_checks.dry_run.findings import (
-    STEP_SECONDS,
-    Note,
-    Request,
-    Say,
-    not_installed_warning,
-)
+from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, not_installed_warning
 from gvm_host.adapter_fields import check_fields
 from gvm_host.model_folder import ADAPTER_CONFIG, base_of, is_hub_id, read_adapter_config
 from gvm_tasks.prompts.files.formats import one_line
@@ -87,21 +82,22 @@ def _try_hub_adapters(request: Request, say: Say) -> None:
 
 def models_to_load(request: Request) -> dict[str, ModelSpec]:
     """By field, the models and adapters whose check needs torch, which takes seconds to import."""
-    models = {}
-    for field, model in request.spec.models.items():
-        if request.runs_here or model.trust_remote_code:
-            continue
-        folder = Path(model.path)
-        if base_of(model.path) or ((folder / "config.json").is_file() and not is_known_complete(folder)):
-            models[field] = model
-    return models
+    return {
+        field: model
+        for field, model in request.spec.models.items()
+        if not (request.runs_here or model.trust_remote_code)
+        if base_of(model.path)
+        or (Path(model.path, "config.json").is_file() and not is_known_complete(Path(model.path)))
+    }
 
 
 def is_known_complete(folder: Path) -> bool:
     """Whether it is a common type of model, and the headers of its files name all of its weights."""
-    with suppress(Exception):  # loading the model then reports the cause
-        from safetensors import safe_open
+    if find_spec("safetensors") is None:
+        return False
+    from safetensors import SafetensorError, safe_open
 
+    with suppress(OSError, ValueError, LookupError, TypeError, SafetensorError):  # loading it then reports the cause
         config = json.loads((folder / "config.json").read_bytes())
         layers, names = range(config["num_hidden_layers"]), _LAYERS[config["model_type"]]
         missing = {f"model.layers.{layer}.{name}" for layer in layers for name in names}

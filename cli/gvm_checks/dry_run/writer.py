@@ -2,25 +2,22 @@
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from gvm_api.spec import JobSpec
+from gvm_checks.dry_run.tokenizer import Tokenizer
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.stop_texts import from_stop, through_stop
 
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
-
 
 class Writer:
     """Writes responses in place of the job's policy. Without a tokenizer, their tokens are bytes."""
 
-    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase | None = None) -> None:
+    def __init__(self, spec: JobSpec, tokenizer: Tokenizer | None = None) -> None:
         self.stops: Sequence[str] = spec.rollout.stop
         self._tokenizer = tokenizer
         if tokenizer is not None:
@@ -41,21 +38,14 @@ class Writer:
         return self.verbatim(prompt, through_stop(self.continuation(prompt, reply) + stop, self.stops))
 
     def verbatim(self, prompt: Prompt, text: str) -> Rollout:
-        """A response with this text. It is read from its tokens, unless the vocabulary cannot spell it."""
+        """A response with this text. It is read from its tokens, unless they cannot spell it, as in tiny models."""
         tokenizer, stop = self._tokenizer, from_stop(text, self.stops)
         token_ids = list(text.encode()) if tokenizer is None else tokenizer.encode(text, add_special_tokens=False)
-        if tokenizer is not None and self._can_spell(text):
+        if tokenizer is not None and str(tokenizer.decode(token_ids)).strip() == text.strip():
             end = [] if stop or tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
             return _rollout(prompt, token_ids + end, *self._text.read(prompt, token_ids + end, is_cut_off=not end))
         opening = thinking.opening(prompt.text, prompt.messages)
         return _rollout(prompt, token_ids, opening.by_template + text, Frame(opening.by_row, stop))
-
-    def _can_spell(self, text: str) -> bool:
-        """Whether the text survives the tokenizer. That of a model for sums may have no letters."""
-        tokenizer = self._tokenizer
-        if tokenizer is None:
-            return True
-        return str(tokenizer.decode(tokenizer.encode(text, add_special_tokens=False))).strip() == text.strip()
 
     def sampled(self, prompt: Prompt, token_ids: list[int]) -> Rollout:
         """A response with these tokens, up to the one that completes a stop text. The last one is an end token."""

@@ -14,6 +14,7 @@ from gvm_api.gpu_time.speed import HOST_RATE, STEP_SECONDS, Speed
 from gvm_api.spec import JobSpec
 from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_api.wording import counted
+from gvm_checks.plan.fields import with_fields
 from gvm_checks.plan.learner import num_trained
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.operations import attention_operations, forward_work, size_of
@@ -94,7 +95,7 @@ def evaluation(
     seconds, waiting = 0.0, 0.0
     for data in spec.evaluation.datasets:
         limit = data.max_response_tokens or spec.rollout.max_response_tokens
-        limited = spec.model_copy(update={"rollout": spec.rollout.model_copy(update={"max_response_tokens": limit})})
+        limited = with_fields(spec, {"rollout.maxResponseTokens": limit})
         samples = replace(work, num_samples=data.samples * (data.hold_out or data.limit or assumed.held_out_prompts))
         lengths = replace(assumed, response_tokens=min(assumed.response_tokens, limit))
         stage = sampling(limited, shape, gpu, server, samples, lengths)

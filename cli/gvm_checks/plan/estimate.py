@@ -17,6 +17,8 @@ from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.servers import server_memory
 from gvm_checks.plan.workload import Assumptions, Workload, workload
 
+RANGE = (0.7, 1.8)
+"""Measured over planned time, for at least four in five stages of the published runs in benchmarks/plan."""
 _ASLEEP = 2 * GB
 """Bytes that a sleeping server keeps: its own CUDA context and graphs. An estimate."""
 

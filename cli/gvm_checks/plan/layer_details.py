@@ -16,7 +16,7 @@ def in_whole_chunks(length: int) -> int:
     return CHUNK * math.ceil(length / CHUNK)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class LinearAttention:
     """The heads of a gated delta rule, the linear attention of Qwen3.5 and Qwen3-Next."""
 
@@ -28,13 +28,9 @@ class LinearAttention:
     @classmethod
     def of(cls, config: Mapping[str, Any]) -> Self | None:
         """Read the configuration of a model's language part. None if it has no such layers."""
-        key_heads, value_heads, key_dim, value_dim = (
-            config.get(f"linear_{name}")
-            for name in ("num_key_heads", "num_value_heads", "key_head_dim", "value_head_dim")
-        )
-        if not (key_heads and value_heads and key_dim and value_dim):
-            return None
-        return cls(num_key_heads=key_heads, num_value_heads=value_heads, key_dim=key_dim, value_dim=value_dim)
+        keys = ("num_key_heads", "num_value_heads", "key_head_dim", "value_head_dim")
+        sizes: list[Any] = [config.get(f"linear_{key}") for key in keys]
+        return cls(*sizes) if all(sizes) else None
 
     @property
     def convolved_width(self) -> int:

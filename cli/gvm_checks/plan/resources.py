@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from gvm_api import resolved
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY, MIN_STOP_SECONDS
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, PodSpec
 from gvm_checks.plan.duration import training
 from gvm_checks.plan.fields import Fields
 from gvm_checks.plan.gpus import GPUS
@@ -57,9 +57,8 @@ def sized_resources(spec: JobSpec, shape: ModelShape, *, downloaded: int, per_pr
 def resources(spec: JobSpec, requested: tuple[int, int], *, usual: tuple[int, int]) -> Fields:
     """Requests and limits, from the GiB of a learner's pod and of a server. The limit is 1.5 times the usual memory."""
     fields: Fields = {}
-    for name, role, gib, usual_gib in zip(
-        ("learner", "rollout"), (spec.learner, spec.rollout), requested, usual, strict=True
-    ):
+    for name, gib, usual_gib in zip(("learner", "rollout"), requested, usual, strict=True):
+        role: PodSpec = getattr(spec, name)
         num_gpus = role.resources.num_gpus
         fields[f"{name}.resources.requests"] = {
             "cpu": (2 if spec.rollout.colocate else 4) * num_gpus,

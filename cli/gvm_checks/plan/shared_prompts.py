@@ -26,13 +26,8 @@ def shared_tokens(
 ) -> int:
     """Prompt tokens of an iteration that are not computed again.
 
-    Args:
-        spec: the job's spec.
-        shape: the model's sizes.
-        num_new: new samples that are trained on.
-        num_replayed: stored responses that are trained on. Each has a prompt of its own.
-        group_size: mean number of the new samples of a prompt that has any.
-        lengths: mean tokens of a prompt and of a response.
+    `num_new` and `num_replayed` count the trained samples, of which each replayed one has a prompt of its own.
+    `group_size` is the mean of the new ones for a prompt that has any, and `lengths` are mean prompt and response.
     """
     prompt, response = lengths
     if group_size <= 1 or not _can_share(spec, shape):

@@ -112,31 +112,30 @@ def synced_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
 
 def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
     """Share of the new samples' tokens that are trained on."""
-    algorithm, allocation = spec.algorithm, spec.allocation
+    algorithm = spec.algorithm
     if algorithm.fits_baseline:
         return _THINNED_SHARE
     if algorithm.trains_on_every_sample or algorithm.advantage is not None:
         return 1.0
-    # The paper's code draws its pilot in addition to the budget.
-    discards_pilot = spec.pilot_reuse == "discard" and allocation.parity != "reference"
-    kept = max(0.0, 1 - allocation.pilot_samples / mean_size) if discards_pilot else 1.0
+    kept = max(0.0, 1 - _num_discarded(spec) / mean_size)
     group_size = usual_group_size(spec, kept * mean_size)
-    all_accepted, all_rejected = (
-        _unanimous_probability(spec, accept_rate, group_size),
-        _unanimous_probability(spec, 1 - accept_rate, group_size),
-    )
     if algorithm.family == "raft":
         return kept * accept_rate
     is_graded = len(spec.reward.parts) > 1 or spec.evaluation.metric == "reward"
     if is_graded or algorithm.kl_coefficient > 0:
         return kept
-    return kept * max(0.0, 1 - all_accepted - all_rejected)
+    all_accepted = _unanimous_probability(spec, accept_rate, group_size)
+    return kept * max(0.0, 1 - all_accepted - _unanimous_probability(spec, 1 - accept_rate, group_size))
+
+
+def _num_discarded(spec: JobSpec) -> int:
+    """A prompt's pilot samples that are in the budget, but not trained on. The paper's code draws them in addition."""
+    return spec.allocation.pilot_samples * (spec.pilot_reuse == "discard" and spec.allocation.parity != "reference")
 
 
 def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
     """Mean number of a prompt's samples that are trained on, if any is. RAFT only takes the accepted ones."""
-    discards_pilot = spec.pilot_reuse == "discard" and spec.allocation.parity != "reference"
-    group_size = usual_group_size(spec, mean_size - discards_pilot * spec.allocation.pilot_samples)
+    group_size = usual_group_size(spec, mean_size - _num_discarded(spec))
     if spec.algorithm.family != "raft" or spec.algorithm.trains_on_every_sample:
         return group_size
     return group_size * accept_rate / (1 - _unanimous_probability(spec, 1 - accept_rate, group_size))

@@ -3,22 +3,20 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from gvm_api.paths import with_value
+from gvm_checks.dry_run.tokenizer import Tokenizer
 from gvm_cli.init.job_text import job_of
 from gvm_cli.init.lengths import CHARACTERS_PER_TOKEN, longest_prompt
 from gvm_cli.init.plan import DataPlan
 from gvm_cli.init.recipe import Recipe, recipe_fields
 from gvm_tasks.prompts.problems import Problem
 
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
-
 _TEMPLATE_TOKENS = 48
 """Allowance for a chat template that cannot be applied here."""
 
 
-def with_token_counts(recipe: Recipe, tokenizer: PreTrainedTokenizerBase | None) -> DataPlan:
+def with_token_counts(recipe: Recipe, tokenizer: Tokenizer | None) -> DataPlan:
     """The recipe's data with the lengths of its prompts in tokens, if both data and tokenizer could be read.
 
     Raises:
@@ -43,7 +41,7 @@ def with_token_counts(recipe: Recipe, tokenizer: PreTrainedTokenizerBase | None)
     return replace(data, tokens=tokens, shortest_held_out=shortest_held_out)
 
 
-def _count(recipe: Recipe, tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[int]:
+def _count(recipe: Recipe, tokenizer: Tokenizer, problems: Sequence[Problem]) -> list[int]:
     """The tokens of each prompt, without those of its images."""
     from gvm_tasks.prompts.lengths import Lengths  # these need transformers
     from gvm_tasks.prompts.rendering import PromptRenderer
@@ -52,7 +50,7 @@ def _count(recipe: Recipe, tokenizer: PreTrainedTokenizerBase, problems: Sequenc
     assert task is not None
 
     def measure(*, as_chat: bool) -> list[int]:
-        job = spec.model_copy(update={"dataset": spec.dataset.model_copy(update={"use_chat_template": as_chat})})
+        job = with_value(spec, "dataset.useChatTemplate", as_chat)
         renderer = PromptRenderer(job, tokenizer, task.problems.placeholders)
         lengths = Lengths(renderer, longest_prompt(recipe.model, recipe.data))
         return [count for problem in problems for count in lengths.measure([problem])]  # a batch could take gigabytes

@@ -7,10 +7,9 @@ from typing import Any
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
-from gvm_checks.plan.accuracy import RANGE, likely_range
 from gvm_checks.plan.cpus import CpuEstimate, Room
 from gvm_checks.plan.duration import EFFICIENT_TRAFFIC
-from gvm_checks.plan.estimate import Estimate
+from gvm_checks.plan.estimate import RANGE, Estimate
 from gvm_checks.plan.gpus import GB, GPUS
 from gvm_checks.plan.learner import checkpoint_bytes
 from gvm_checks.plan.model_shape import ModelShape
@@ -22,15 +21,10 @@ from gvm_cli.records.figures import Table
 def memory_table(estimate: Estimate) -> Table:
     """A row for each part, a column for learner and servers."""
     learner, server = estimate.learner_parts, estimate.server.parts()
-    names = list(dict.fromkeys([*learner, *server]))
-    rows: Table = [("GB on each GPU", "learner", "server")]
-    rows += [(name, _gigabytes(learner.get(name)), _gigabytes(server.get(name))) for name in names]
-    total = (sum(learner.values()), estimate.server.usable)
-    return [
-        *rows,
-        ("all", *(_gigabytes(size) for size in total)),
-        ("the GPU has", *[_gigabytes(GPUS[estimate.gpu].memory)] * 2),
-    ]
+    sizes = {name: (learner.get(name), server.get(name)) for name in (*learner, *server)}
+    sizes["all"] = sum(learner.values()), estimate.server.usable
+    sizes["the GPU has"] = GPUS[estimate.gpu].memory, GPUS[estimate.gpu].memory
+    return [("GB on each GPU", "learner", "server"), *((name, *map(_gigabytes, pair)) for name, pair in sizes.items())]
 
 
 def time_table(estimate: Estimate) -> Table:
@@ -67,8 +61,8 @@ def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumpt
 
 def run_cost(estimate: Estimate) -> str:
     """The time and the GPU hours of the run, as the range that published runs justify."""
-    duration = " to ".join(map(seconds, likely_range(estimate.run_seconds)))
-    hours = " to ".join(map(_hours, likely_range(estimate.gpu_hours)))
+    duration = " to ".join(seconds(factor * estimate.run_seconds) for factor in RANGE)
+    hours = " to ".join(_hours(factor * estimate.gpu_hours) for factor in RANGE)
     return (
         f"The run takes {duration}, or {hours} GPU hours, most likely {_hours(estimate.gpu_hours)}. Evaluations take "
         f"{estimate.evaluation.seconds / estimate.run_seconds:.0%} of that. "
@@ -129,7 +123,7 @@ def as_object(
         "server_memory": {**estimate.server.parts(), "num_sequences": estimate.server.num_sequences},
         "iteration": {**asdict(estimate.work), "seconds": estimate.seconds},
         "gpu_hours": estimate.gpu_hours,
-        "gpu_hours_range": list(likely_range(estimate.gpu_hours)),
+        "gpu_hours_range": [factor * estimate.gpu_hours for factor in RANGE],
         "idle_share": estimate.idle_share,
         "stages": [asdict(stage) for stage in estimate.stages],
         "allocation": asdict(estimate.allocation),

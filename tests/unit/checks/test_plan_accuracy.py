@@ -8,7 +8,7 @@ from benchmarks.plan.published_prices import MEDIAN
 from benchmarks.plan.records import Record, read_records
 
 from gvm_api.cost import GPU_LIKE
-from gvm_checks.plan.accuracy import RANGE
+from gvm_checks.plan.estimate import RANGE
 
 RECORDS = read_records()
 

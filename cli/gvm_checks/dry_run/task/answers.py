@@ -118,10 +118,8 @@ def wrong_response(row: TaskRow, part: RewardPart, task: Task) -> str:
     if not (part.is_built_in and part.needs_answer and row.final):
         return ""
     correct = {expected_answer(answer).strip().casefold() for answer in references(row.problem.answer)}
-    other_row = next(
-        (other_row for other_row in task.rows if other_row.final and other_row.final.casefold() not in correct), None
-    )
-    return right_response(other_row._replace(form=row.form), part) if other_row else ""
+    other = next((each for each in task.rows if each.final and each.final.casefold() not in correct), None)
+    return right_response(other._replace(form=row.form), part) if other else ""
 
 
 def accepted_forms(part: RewardPart) -> list[Form]:

@@ -119,10 +119,7 @@ class Task:
         messages = [
             {**message, "role": "system"} if message["role"] == "developer" else message for message in messages
         ]
-        values = {
-            placeholder.name: value
-            for placeholder, value in zip(self.problems.placeholders, problem.values, strict=True)
-        }
+        values = dict(zip((each.name for each in self.problems.placeholders), problem.values, strict=True))
         return with_system_prompt(apply_template(messages, self.problems.template, values), self.system_prompt)
 
 
