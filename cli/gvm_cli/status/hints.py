@@ -23,7 +23,7 @@ _OOM_KILLED = "OOMKilled"
 _SLOW = timedelta(minutes=5)
 _NEW = timedelta(seconds=30)
 
-_LOGS = "kubectl logs -n {namespace} -l {selector} --tail=50{previous}"
+_LOGS = "kubectl logs -n {namespace} -l {selector} --tail=50"
 _OTHERWISE = "see {reason} in docs/troubleshooting.md, and kubectl describe pods -n {namespace} -l {selector}"
 _OUT_OF_MEMORY = "it used more memory than spec.{role}.resources.limits.memory: raise that limit{smaller}; {how}"
 _HINTS = {
@@ -33,7 +33,11 @@ _HINTS = {
         "check spec.{role}.image, or the operator's default image, and imagePullPolicy. For a private registry, the "
         "Secret in imagePullSecrets must exist in namespace {namespace}; {how}",
     ),
-    **dict.fromkeys(("CrashLoopBackOff", "Restarting", "Error", "Silent"), f"read its log: {_LOGS}"),
+    **dict.fromkeys(("Error", "Silent"), f"read its log: {_LOGS}"),
+    **dict.fromkeys(
+        ("CrashLoopBackOff", "Restarting"),
+        f"if it was {_OOM_KILLED}, raise spec.{{role}}.resources.limits.memory; else read its log: {_LOGS} --previous",
+    ),
     **dict.fromkeys(
         ("FailedMount", "CreateContainerConfigError"),
         "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
@@ -48,7 +52,8 @@ _HINTS = {
     "set securityContext.runAsUser of learner and allocator to its owner; {how}",
     "BackoffLimitExceeded": "see the last attempt: kubectl logs -n {namespace} job/{name}-learner-{restarts}",
     "DeadlineExceeded": "raise runPolicy.activeDeadlineSeconds; {how}",
-    "StartupDeadlineExceeded": "raise runPolicy.startupDeadlineSeconds if nodes or a large model need more time",
+    "StartupDeadlineExceeded": "raise runPolicy.startupDeadlineSeconds if nodes or a large model need more time, or "
+    f"a role's resources.limits.memory if its pod was {_OOM_KILLED}",
 }
 """For other reasons the message has the remedy, or the job goes on by itself."""
 _WHILE_SUSPENDED = "suspend the job for such a change, and resume it"
@@ -60,13 +65,7 @@ _CLAIM = (
 
 
 def next_steps(job: Manifest, status: JobStatus, now: datetime) -> Iterator[str]:
-    """What to try next, one step per line. Empty if there is no problem.
-
-    Args:
-        job: the GVMTrainingJob.
-        status: its status.
-        now: aware, UTC.
-    """
+    """What to try next for a stored GVMTrainingJob, one step per line. Empty if there is no problem."""
     metadata = job["metadata"]
     age = now - (time_of(metadata.get("creationTimestamp")) or now)
     manager = (job.get("spec") or {}).get("managedBy") or OPERATOR
@@ -80,7 +79,9 @@ def next_steps(job: Manifest, status: JobStatus, now: datetime) -> Iterator[str]
     types_by_hint: dict[str, list[str]] = {}
     for condition in status.conditions:
         if hint := _hint(condition, status, now):
-            types_by_hint.setdefault(hint.format(**_words(condition, status, metadata)), []).append(condition.type)
+            types_by_hint.setdefault(hint.format(**_placeholders(condition, status, metadata)), []).append(
+                condition.type
+            )
     for hint, types in types_by_hint.items():
         yield f"{', '.join(types)}: {hint}"
 
@@ -108,23 +109,21 @@ def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
 
 
 def _ran_out_of_memory(condition: Condition, status: JobStatus) -> bool:
-    """Whether that lies behind another reason. The status records a learner's end, but only quotes that of others."""
+    """Whether that lies behind another reason. Only the learner's last end is recorded in the status."""
     failure = status.last_failure
     ended = (failure.attempt, failure.reason) if failure else None
     if condition.reason == "BackoffLimitExceeded":
         return ended == (status.restarts, _OOM_KILLED)
-    if (condition.type, condition.reason) == (conditions.LEARNER_RUNNING, "Starting"):
-        return ended == (status.restarts - 1, _OOM_KILLED)
-    return is_bad(condition) and _OOM_KILLED in condition.message
+    is_restarting = (condition.type, condition.reason) == (conditions.LEARNER_RUNNING, "Starting")
+    return is_restarting and ended == (status.restarts - 1, _OOM_KILLED)
 
 
-def _words(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[str, Any]:
-    role = _ROLES.get(condition.type, "")
+def _placeholders(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[str, Any]:
+    # Of the reasons that are about the whole job, only this one comes from the servers.
+    role = _ROLES.get(condition.type, names.ROLLOUT if condition.reason == "InvalidImageName" else "")
     if role == names.ROLLOUT and status.selector.endswith(f"={names.LEARNER}"):  # the servers share its pod
         role = names.LEARNER
-    # The conditions of the whole job name the pod. A job's own name may contain that of a role.
-    pod = re.search(rf"\bpod {re.escape(metadata['name'])}-({'|'.join(names.ROLES)})-", condition.message)
-    at_fault = role or (pod[1] if pod else names.LEARNER)
+    at_fault = role or names.LEARNER
     return {
         "name": metadata["name"],
         "namespace": metadata["namespace"],
@@ -133,7 +132,5 @@ def _words(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[
         "restarts": status.restarts,
         "how": _AFTER_THE_END if status.phase in TERMINAL else _WHILE_SUSPENDED,
         "selector": f"{JOB_LABEL}={metadata['name']}" + (f",{ROLE_LABEL}={role}" if role else ""),
-        # The learner's pods are not restarted in place; each attempt has new pods.
-        "previous": " --previous" if condition.reason in ("CrashLoopBackOff", "Restarting") else "",
         "smaller": ", or lower learner.microBatchTokens" if at_fault == names.LEARNER else "",
     }
