@@ -18,8 +18,8 @@ from tests.support.public_configs import CONFIGS
 from gvm_api.gpu_time.prices import gpu_seconds, priced_gpu
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE, Speed
 from gvm_api.model_size import ModelSize
-from gvm_checks.plan.accuracy import RANGE
 from gvm_checks.plan.duration import sampling, training
+from gvm_checks.plan.estimate import RANGE
 from gvm_checks.plan.servers import server_memory
 from gvm_checks.plan.workload import Assumptions, workload
 

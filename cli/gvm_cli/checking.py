@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from gvm_checks import job_checks
-from gvm_cli.terminal import printable, progress
+from gvm_cli.terminal import progress, tell
 
 Static = Annotated[
     bool,
@@ -18,8 +18,4 @@ Static = Annotated[
 ]
 
 
-def _show(text: str) -> None:
-    typer.echo(printable(text), err=True)
-
-
-check_job = partial(job_checks.check_job, show=_show, progress=progress)
+check_job = partial(job_checks.check_job, show=tell, progress=progress)

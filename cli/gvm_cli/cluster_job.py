@@ -148,12 +148,6 @@ def jobs_with_labels(cluster: Cluster, selector: str | None) -> list[Manifest]:
         raise ValueError(f"--selector: {selector!r} is not valid ({error}); write it like sweep=lr") from error
 
 
-def select_jobs(selector: str, namespace: str | None) -> tuple[str, list[Manifest]]:
-    """The namespace, by default that of the kubeconfig's context, and its `jobs_with_labels`."""
-    with connection(namespace) as (cluster, chosen):
-        return chosen, jobs_with_labels(cluster, selector)
-
-
 def no_such_job(cluster: Cluster, name: str, namespace: str) -> str:
     """What to tell a user who names a job that does not exist."""
     step = "gvm status -A lists all jobs"

@@ -17,7 +17,7 @@ from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.packages import driver_warning, installation_problem
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.terminal import exit_on_problems, new_console, printable
-from gvm_cli.trials.running import AsJson, InCluster, Namespace, Outcome, RunDir, Timeout, run_here, trial_job
+from gvm_cli.trials.running import AsJson, InCluster, Namespace, Outcome, RunDir, Timeout, run_trial, trial_job
 
 STEPS = (
     *("learner's GPUs", "servers' GPUs", "versions", "all-reduce", "model", "data", "volume"),
@@ -64,13 +64,10 @@ def doctor(
     is_here = not cluster and namespace is None
     checks = list(_before_starting(job, warnings, is_here=is_here))
     if not _failed_check_names(checks):
-        copy = trial_job(job, "doctor", timeout=timeout)
-        if is_here:
-            outcome = run_here(copy, beside=run_dir or Path("runs") / job.metadata.name)
-        else:
-            from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load
-
-            outcome = run_in_cluster(copy, namespace=namespace, timeout=timeout)
+        beside = (run_dir or Path("runs") / job.metadata.name) if is_here else None
+        outcome = run_trial(
+            trial_job(job, "doctor", timeout=timeout), beside=beside, namespace=namespace, timeout=timeout
+        )
         with exit_on_problems():
             checks += checks_of(outcome)
         if not outcome.failure and not any(check.needs_samples for check in checks):

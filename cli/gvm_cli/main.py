@@ -24,7 +24,7 @@ _SECTIONS = {
     "Prepare a job": {
         "setup": ("setup.command:setup", "Install the learner and vLLM for this machine."),
         "example": ("example:example", "Write an example job into the current folder."),
-        "init": ("init:init", "Create a job file for your model and data."),
+        "init": ("init.command:init", "Create a job file for your model and data."),
         "validate": ("validate:validate", "Check a job file."),
         "plan": ("plan.command:plan", "Check whether a job fits its GPUs, and how long it takes."),
         "doctor": ("doctor:doctor", "Check a machine or a cluster before a run."),
@@ -100,10 +100,10 @@ class _Commands(TyperGroup):
 
             if not isinstance(error, InvalidJobError):
                 raise
-            from gvm_cli.terminal import printable
+            from gvm_cli.terminal import tell
 
             for problem in error.problems:
-                typer.echo(f"gvm: {printable(problem)}", err=True)
+                tell(f"gvm: {problem}")
             if (file := Path(os.environ.get(ERRORS_FILE, ""))).is_file():  # it is removed once the run has started
                 file.write_text(json.dumps([problem.parts for problem in error.errors]))
             raise typer.Exit(2) from error

@@ -18,6 +18,7 @@ from gvm_api.load import one_line
 from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
 from gvm_api.tokens import read_token
+from gvm_cli.cluster_choice import Namespace
 from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
@@ -32,9 +33,7 @@ _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+) ->")
 
 def page(
     name: Annotated[str, typer.Argument(help="Name of the job.")],
-    namespace: Annotated[
-        str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
-    ] = None,
+    namespace: Namespace = None,
     port: Annotated[int, typer.Option(min=0, max=65535, help="Local port. 0 uses a free one.")] = 0,
 ) -> None:
     """Open a job's live page from a cluster.

@@ -8,12 +8,11 @@ import typer
 import yaml
 
 from gvm_api import yaml_format
-from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError, load_with_warnings, one_line
+from gvm_api.load import load_with_warnings, one_line
 from gvm_api.text import decode
 from gvm_checks.queue_checks import workload_of, workload_warnings
 from gvm_cli.job_argument import JobFile, Overrides
-from gvm_cli.terminal import warn
+from gvm_cli.terminal import exit_on_problems, warn
 from gvm_operator.children import manifests
 from gvm_operator.children.defaults import JobDefaults, config_map
 from gvm_operator.children.site import cluster_site
@@ -21,6 +20,7 @@ from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.settings import read_job_defaults, read_settings
 
 
+@exit_on_problems()
 def render(
     file: JobFile,
     rollout_image: Annotated[str | None, typer.Option(help="Default container image for the servers.")] = None,
@@ -44,11 +44,8 @@ def render(
     job, warnings = load_with_warnings(file, overrides or ())
     refuse_unknown_keys(job)
     warn(warnings)
-    try:
-        settings = read_settings()
-        defaults = _defaults_in(values) if values else settings.job_defaults
-    except ValueError as error:
-        raise InvalidJobError([SpecProblem.of(error)]) from error
+    settings = read_settings()
+    defaults = _defaults_in(values) if values else settings.job_defaults
     images = replace(
         settings.images,
         rollout=rollout_image or settings.rollout_image,

@@ -10,12 +10,13 @@ from typing import Annotated, Literal
 import typer
 from pydantic import ValidationError
 
-from gvm_api.load import load_with_warnings, spec_error
+from gvm_api.load import InvalidJobError, load_with_warnings, spec_error
 from gvm_api.spec import RewardSpec
 from gvm_api.text import read_lines
 from gvm_checks.job_inputs import learner_variables
 from gvm_cli.job_argument import Overrides
 from gvm_cli.packages import missing_package
+from gvm_cli.terminal import fail, tell
 
 
 def score(
@@ -53,15 +54,9 @@ def score(
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the workers end too
     try:
-        reward_options = {
-            "type": reward,
-            "pattern": pattern,
-            "function": function,
-            "url": url,
-            "requireOrder": require_order,
-        }
-        judging_options = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
-        spec = RewardSpec.model_validate(reward_options | judging_options)
+        kind = {"type": reward, "pattern": pattern, "function": function, "url": url, "requireOrder": require_order}
+        judging = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
+        spec = RewardSpec.model_validate(kind | judging)
         job_spec = None
         if overrides and job is None:
             raise ValueError("--set: changes a field of a job; add --job FILE")
@@ -80,18 +75,14 @@ def score(
             sys.path.insert(0, str(Path.cwd()))
         with Verifier(spec, job_spec) as verifier:
             dataset, stop = (job_spec.dataset, job_spec.rollout.stop) if job_spec else (None, ())
-            for line in score_lines(read_lines(sys.stdin.buffer), verifier, dataset, _warn, stop):
+            for line in score_lines(
+                read_lines(sys.stdin.buffer), verifier, dataset, lambda text: tell(f"gvm: warning: {text}"), stop
+            ):
                 typer.echo(line)
     except ValidationError as error:
-        for details in error.errors(include_url=False):
-            problem = spec_error(RewardSpec, dict(details))
-            problem = problem.at("timeout") if problem.field == "timeoutSeconds" else problem
-            typer.echo(f"gvm: {problem}", err=True)
-        raise typer.Exit(2) from error
+        problems = [spec_error(RewardSpec, dict(details)).problem for details in error.errors(include_url=False)]
+        raise InvalidJobError(
+            [each.at("timeout") if each.field == "timeoutSeconds" else each for each in problems]
+        ) from error
     except ValueError as error:
-        typer.echo(f"gvm: {error}", err=True)
-        raise typer.Exit(2) from error
-
-
-def _warn(remark: str) -> None:
-    typer.echo(f"gvm: warning: {remark}", err=True)
+        fail(str(error), 2)

@@ -1,4 +1,4 @@
-"""Output to a terminal or a file: consoles, tables, and text without active control characters.
+"""Output to a terminal or a file: errors, consoles, tables, and text without active control characters.
 
 A model's response and a process's log can contain anything. Printed unchanged, they could move the cursor, hide earlier
 output, or fill a log file with escape sequences.
@@ -10,6 +10,7 @@ import time
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from typing import NoReturn
 
 import typer
 from rich.console import Console
@@ -17,14 +18,14 @@ from rich.markup import escape
 from rich.progress import Progress
 from rich.table import Table
 
-from gvm_api.errors import SpecProblem
+from gvm_api.errors import InvalidJobError, SpecProblem
 
 _WIDE = 10_000  # columns: readers of a file want complete lines
 _PROGRESS_SECONDS = 3.0
 _UNSAFE = re.compile(r"[^\x20-\x7e\n\t]")
 _HIDDEN = ("Cc", "Cf", "Cs", "Zl", "Zp")
 """Unicode control characters, invisible formatting such as the writing direction, surrogates and line separators."""
-_SHORT = {"\r": "\\r", "\b": "\\b", "\f": "\\f", "\v": "\\v"}
+_SHORT = {"\b": "\\b", "\f": "\\f", "\v": "\\v"}
 
 
 @contextmanager
@@ -34,14 +35,30 @@ def exit_on_problems() -> Iterator[None]:
         yield
     except ValueError as error:
         for problem in str(error).splitlines():
-            typer.echo(f"gvm: {problem}", err=True)
+            tell(f"gvm: {problem}")
         raise typer.Exit(2) from error
+
+
+def invalid_job(field: str, reason: str, fix: str = "") -> InvalidJobError:
+    """The error for a job or an option with one problem. `gvm` prints it, and exits with 2."""
+    return InvalidJobError([SpecProblem(field, reason, fix)])
+
+
+def fail(message: str, code: int = 1) -> NoReturn:
+    """Print why a command cannot go on, and exit."""
+    tell(f"gvm: {message}")
+    raise typer.Exit(code)
+
+
+def tell(text: str) -> None:
+    """Print a text to standard error, in its `printable` form."""
+    typer.echo(printable(text), err=True)
 
 
 def warn(warnings: Iterable[SpecProblem | str]) -> None:
     """Print each warning once, to standard error."""
     for warning in dict.fromkeys(map(str, warnings)):
-        typer.echo(f"gvm: warning: {printable(warning)}", err=True)
+        tell(f"gvm: warning: {warning}")
 
 
 def new_console(*, stderr: bool = False) -> Console:
@@ -105,6 +122,4 @@ def _escape_character(match: re.Match[str]) -> str:
     character = match[0]
     if unicodedata.category(character) not in _HIDDEN:
         return character
-    code = ord(character)
-    form = f"\\x{code:02x}" if code < 0x100 else f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
-    return _SHORT.get(character, form)
+    return _SHORT.get(character) or character.encode("unicode_escape").decode()

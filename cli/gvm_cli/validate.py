@@ -2,15 +2,13 @@
 
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from gvm_api.errors import SpecProblem
 from gvm_api.job_file.changes import as_in_job
 from gvm_api.job_file.small_data import fitted
-from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
+from gvm_api.spec import JobSpec, defaults
 from gvm_checks.data_size import training_sizes
 from gvm_checks.job_checks import STATIC_CHECKS, is_static
 from gvm_checks.plan.volume import volume_warnings
@@ -40,11 +38,6 @@ def validate(
     """
     job, warnings = read_here(file, overrides)
     warnings = [*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)]
-    report_valid(file, job, warnings, static=static)
-
-
-def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[SpecProblem], *, static: bool = False) -> None:
-    """Print the warnings, defaults and advice for a job that has passed its checks."""
     warn([*warnings, *volume_warnings(job.spec)])
     if static or (is_static(static) and sys.stderr.isatty()):  # a script that sets the variable needs no reminder
         cause = "--static" if static else STATIC_CHECKS

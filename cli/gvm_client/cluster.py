@@ -9,7 +9,8 @@ from typing import Self
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import ClusterJob
-from gvm_cli.records.job_files import ClusterFilesError, JobFiles
+from gvm_cli.records.cluster_session import ClusterFilesError
+from gvm_cli.records.job_files import JobFiles
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
 from gvm_client.job import Job, JobError

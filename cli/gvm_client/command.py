@@ -5,7 +5,7 @@ import signal
 import time
 import warnings
 from datetime import UTC, datetime
-from typing import Annotated, NoReturn
+from typing import Annotated
 
 import typer
 
@@ -15,12 +15,12 @@ from gvm_checks.plan.volume import volume_warnings
 from gvm_cli.checking import Static, check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.status.hints import next_steps
-from gvm_cli.terminal import exit_on_problems, printable, warn
+from gvm_cli.terminal import exit_on_problems, fail, printable, warn
 from gvm_client import submitting
 from gvm_client.cluster import JobInCluster
 from gvm_client.job import JobError, pause_seconds
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision import acceptance, conditions, source_models
+from gvm_operator.decision import acceptance, conditions, events, source_models
 
 _FAILED, _INVALID, _STOPPED = 1, 2, 130
 _SILENCE_SECONDS = 600.0
@@ -86,9 +86,9 @@ def submit(
     try:
         _follow(created, quiet=quiet, as_json=as_json)
     except KeyboardInterrupt:
-        _exit(_STOPPED, f"job {created.name} goes on; see gvm status {created.name} -n {created.namespace}")
+        fail(f"job {created.name} goes on; see gvm status {created.name} -n {created.namespace}", _STOPPED)
     except JobError as error:
-        _exit(_FAILED, str(error))
+        fail(str(error))
 
 
 def _create(job: GVMTrainingJob, namespace: str | None) -> JobInCluster:
@@ -100,8 +100,8 @@ def _create(job: GVMTrainingJob, namespace: str | None) -> JobInCluster:
         refusal = error.__cause__ if isinstance(error.__cause__, ClusterError) else None
         if refusal is not None and refusal.reason == "AlreadyExists":
             fix = "choose another with --set metadata.name=NAME, or train that job further with gvm resume"
-            _exit(_INVALID, f"metadata.name: a job {job.metadata.name!r} exists already; {fix}")
-        _exit(_INVALID if refusal is not None and refusal.code in (400, 422) else _FAILED, str(error))
+            fail(f"metadata.name: a job {job.metadata.name!r} exists already; {fix}", _INVALID)
+        fail(str(error), _INVALID if refusal is not None and refusal.code in (400, 422) else _FAILED)
     warn(str(warning.message) for warning in caught if warning.category is UserWarning)
     assert isinstance(created, JobInCluster)
     return created
@@ -117,14 +117,14 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
             heard = time.monotonic()
         elif time.monotonic() - heard > _SILENCE_SECONDS:
             cause = status.message if manifest is None else "no operator has picked it up"
-            _exit(_FAILED, f"stopped waiting for job {job.name} after {_SILENCE_SECONDS:g} s, because {cause}")
+            fail(f"stopped waiting for job {job.name} after {_SILENCE_SECONDS:g} s, because {cause}")
         if as_json:
             run_policy = (manifest or {}).get("spec", {}).get("runPolicy", {})
             records.print_new(status, has_ended=has_ended, expires="ttlSecondsAfterFinished" in run_policy)
         if status.has_ended_without_model:
             learning = conditions.find(status.conditions, conditions.LEARNING)
             warn(learning.message.splitlines() if learning else ())
-            _exit(_FAILED, f"job {job.name} has no good model: {status.message}")
+            fail(f"job {job.name} has no good model: {status.message}")
         if status.phase == "Succeeded":
             typer.echo(printable(f"{job.name}: {status.heading}: {status.message}"), err=as_json)
             return
@@ -133,10 +133,10 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
         advised.update(advice)
         state = f"{status.phase}: {status.message}".removesuffix(": ")
         if has_ended:
-            _exit(_FAILED if status.phase == "Failed" else _STOPPED, f"job {job.name} is {state}")
+            fail(f"job {job.name} is {state}", _FAILED if status.phase == "Failed" else _STOPPED)
         for condition in status.conditions:
             if condition.reason in _DEAD_ENDS:
-                _exit(_DEAD_ENDS[condition.reason], f"job {job.name} does not start: {condition.message}")
+                fail(f"job {job.name} does not start: {condition.message}", _DEAD_ENDS[condition.reason])
         if not quiet and status.message and (line := f"{job.name}: {state}{_score(status)}") != shown:
             typer.echo(printable(shown := line), err=as_json)
         job.pause(pause_seconds(time.monotonic() - begun))
@@ -144,9 +144,8 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
 
 def _warnings(status: JobStatus) -> list[str]:
     """What only the operator can know, such as the effect of its defaults."""
-    accepted = conditions.find(status.conditions, conditions.ACCEPTED)
-    has_warnings = accepted is not None and accepted.status == "True" and accepted.message != acceptance.VALID
-    return [accepted.message] if accepted and has_warnings else []
+    parts = [event.message for event in events.transitions(JobStatus(), status) if event.reason == "SpecWarning"]
+    return [" ".join(parts)] if parts else []
 
 
 def _score(status: JobStatus) -> str:
@@ -181,8 +180,3 @@ class _Records:
             if line not in self._printed:
                 typer.echo(line)
         self._printed.update(lines)
-
-
-def _exit(code: int, message: str) -> NoReturn:
-    typer.echo(f"gvm: {printable(message)}", err=True)
-    raise typer.Exit(code)

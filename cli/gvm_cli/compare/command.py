@@ -9,7 +9,7 @@ from gvm_cli.compare.comparability import DEFAULT_TOKEN_TOLERANCE, caveats, chec
 from gvm_cli.compare.costs import CostName
 from gvm_cli.compare.groups import read_groups
 from gvm_cli.files import check_page_name, replace_file
-from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable, warn
+from gvm_cli.terminal import exit_on_problems, fail, new_console, print_table, warn
 
 
 @exit_on_problems()
@@ -108,17 +108,17 @@ def compare(
 
 def _with_selected_jobs(named: list[str], selector: str, namespace: str | None) -> tuple[str, list[str]]:
     """The namespace, and the named jobs followed by the selected ones. Those without an iteration are left out."""
-    from gvm_cli.cluster_job import select_jobs  # its client is slow to load
+    from gvm_cli.cluster_job import connection, jobs_with_labels  # its client is slow to load
     from gvm_operator.clients.cluster import ClusterError
     from gvm_operator.decision.observed import read_status
 
     if not selector.strip():  # as from an unset variable
         raise ValueError("--selector: is empty; write it like sweep=lr")
     try:
-        namespace, jobs = select_jobs(selector, namespace)
+        with connection(namespace) as (cluster, namespace):
+            jobs = jobs_with_labels(cluster, selector)
     except ClusterError as error:
-        typer.echo(f"gvm: the jobs cannot be listed: {printable(str(error))}", err=True)
-        raise typer.Exit(1) from error
+        fail(f"the jobs cannot be listed: {error}")
     statuses = {job["metadata"]["name"]: read_status(job) for job in jobs}
     ready = [name for name, status in statuses.items() if status.progress.iteration or status.phase == "Succeeded"]
     for name, status in statuses.items():

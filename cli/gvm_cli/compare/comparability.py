@@ -43,12 +43,9 @@ _Read = Callable[[Run], settings.Settings]
 def check_comparable(groups: Sequence[Group], token_tolerance: float = DEFAULT_TOKEN_TOLERANCE) -> None:
     """Raise ValueError, with one line per difference, unless the runs are comparable.
 
-    Args:
-        groups: the runs to compare.
-        token_tolerance: largest relative difference in generated tokens at the last common iteration.
+    `token_tolerance` is the largest relative difference in generated tokens at the last common iteration.
     """
-    runs = _at_least_two(groups)
-    _check_averaged(groups)
+    runs = _checked_runs(groups)
     cells = _by_training(groups)
     if not any(_policies(cell) == _policies(groups) for cell in cells):  # a policy's effect is mixed with another
         problems = _configured_differences(groups, runs)
@@ -112,16 +109,14 @@ def caveats(groups: Sequence[Group]) -> list[str]:
     Raises:
         ValueError: there is only one run, or the runs of a group cannot be averaged.
     """
-    runs = _at_least_two(groups)
-    _check_averaged(groups)
+    runs = _checked_runs(groups)
     first, *others = firsts = [group.runs[0] for group in groups]
     differences = _configured_differences(groups, firsts)
     for run in others:
         # Recorded rates that differ are no news if the configured ones do.
         has_same_rate = run.job.spec.learner.learning_rate == first.job.spec.learner.learning_rate
-        differences += (recorded_differences if has_same_rate else evaluation_difference)(
-            first, run, last_shared(firsts)
-        )
+        compare = recorded_differences if has_same_rate else evaluation_difference
+        differences += compare(first, run, last_shared(firsts))
     differences += step_differences(firsts, last_shared(firsts))
     return _as_caveats([*differences, *input_differences(runs)])
 
@@ -131,12 +126,15 @@ def _as_caveats(differences: Sequence[SpecProblem]) -> list[str]:
     return [f"Not like for like: {findings}."] if findings else []
 
 
-def _at_least_two(groups: Sequence[Group]) -> list[Run]:
+def _checked_runs(groups: Sequence[Group]) -> list[Run]:
+    """Raise ValueError unless there are several, and those of each group have the same settings and other seeds."""
     runs = [run for group in groups for run in group.runs]
     if len(runs) < 2:
         raise ValueError(
             "RUN_DIRS: there is only one run; give at least two, for example one with uniform and one with gvm_auto"
         )
+    if problems := [problem for group in groups for problem in _differences_within(group)]:
+        raise ValueError("\n".join(dict.fromkeys(map(str, problems))))
     return runs
 
 
@@ -159,13 +157,11 @@ def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator
 
 
 def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecProblem]:
-    """Compare the budgets per iteration."""
     budget = _budget(first)
     by_budget: dict[tuple[float, str], list[str]] = {}
     for run in others:
-        run_budget = _budget(run)
-        if not math.isclose(budget, run_budget, rel_tol=_BUDGET_TOLERANCE):
-            by_budget.setdefault((run_budget, _as_product(run)), []).append(str(run.directory))
+        if not math.isclose(budget, _budget(run), rel_tol=_BUDGET_TOLERANCE):
+            by_budget.setdefault((_budget(run), _as_product(run)), []).append(str(run.directory))
     for (run_budget, product), directories in by_budget.items():
         yield SpecProblem(
             "spec.allocation",
@@ -183,12 +179,6 @@ def _budget(run: Run) -> float:
 def _as_product(run: Run) -> str:
     num_prompts, size = run.job.spec.algorithm.prompts_per_iteration, run.job.spec.allocation.samples_per_prompt
     return f"promptsPerIteration {num_prompts} × samplesPerPrompt {size:g}"
-
-
-def _check_averaged(groups: Sequence[Group]) -> None:
-    """Raise ValueError unless the runs of each group have the same settings and different seeds."""
-    if problems := [problem for group in groups for problem in _differences_within(group)]:
-        raise ValueError("\n".join(dict.fromkeys(map(str, problems))))
 
 
 def _differences_within(group: Group) -> Iterator[SpecProblem]:

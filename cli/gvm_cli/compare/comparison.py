@@ -5,8 +5,7 @@ between evaluations, and grids end with the shortest run, so that all runs have 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -118,8 +117,8 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: C
     name, metric, spent = _evaluation_set(groups), _metric(groups), COSTS[cost].spent
     if unknown := _runs_with_unknown_cost(groups, spent):
         raise ValueError(
-            f"--cost {cost}: is unknown for {', '.join(str(run.directory) for run in unknown)}, because an earlier "
-            "release started the run or records are missing; use --cost tokens"
+            f"--cost {cost}: is unknown for {', '.join(str(run.directory) for run in unknown)}, because the run has "
+            "not recorded it or records are missing; use --cost tokens"
         )
     if cost == "price" and (conflict := accounting_conflict(groups)):
         raise ValueError(f"--cost price: cannot be compared, because {conflict}; use --cost tokens, or run them again")
@@ -159,7 +158,7 @@ def compare_by_each_cost(groups: Sequence[Group], baseline: str | None = None) -
 
 def is_interpolated(run: Run, name: str, spent: Spent, cost: float) -> bool:
     """Whether a run has no evaluation on a set at exactly this cost."""
-    return cost not in _curve(run, name, spent)[0]
+    return cost not in costs_of_evaluations(run, name, spent)
 
 
 def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
@@ -269,8 +268,7 @@ def _mean_at(cost: float, curves: Sequence[tuple[FloatArray, FloatArray]]) -> In
 def _result(side: _Side, base: _Side, name: str, spent: Spent, limit: float) -> Result:
     accuracies, rewards = ([_curve(run, name, spent, each) for run in side.group.runs] for each in METRICS)
     has_rewards = all(len(cost) and cost[0] <= limit <= cost[-1] for cost, _ in rewards)
-    result = partial(
-        Result,
+    result = Result(
         label=side.group.label,
         policy=side.group.runs[0].job.spec.allocation.policy,
         num_seeds=len(side.curves),
@@ -280,12 +278,13 @@ def _result(side: _Side, base: _Side, name: str, spent: Spent, limit: float) -> 
         cost_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),
     )
     if side is base:
-        return result()
+        return result
     paired = pairs(side.group, base.group)
     order = [place for _, place in paired] or list(range(len(base.curves)))
     difference = difference_interval(side.score, base.score[order], is_paired=bool(paired))
     num_seeds, scale = min(len(side.score), len(base.score)), _scale(np.append(side.score, base.score))
-    return result(
+    return replace(
+        result,
         difference=difference.if_meaningful(num_seeds=num_seeds, scale=scale),
         ratio=reach_ratio(side.curves, base.curves.means([[place] for place in order]), is_paired=bool(paired)),
         num_pairs=len(paired),

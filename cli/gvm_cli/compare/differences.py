@@ -72,9 +72,10 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
 
 def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecProblem]:
     """Runs with more optimiser steps than configured, and different numbers of steps at the last common iteration."""
-    steps = [(or_nan(_line(run, last).step), run) for run in runs] if last is not None else []
-    recorded = sorted(((taken, run) for taken, run in steps if not math.isnan(taken)), key=lambda pair: pair[0])
-    if last is None or not recorded:
+    if last is None:
+        return
+    steps = [(taken, run) for run in runs if (taken := _line(run, last).step) is not None]
+    if not (recorded := sorted(steps, key=lambda pair: pair[0])):
         return
     too_many = [(taken, run) for taken, run in recorded if taken > _asked_steps(run, last)]
     for taken, run in too_many:

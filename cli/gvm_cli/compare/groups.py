@@ -41,7 +41,7 @@ def read_groups(arguments: Sequence[str], namespace: str | None = None) -> tuple
     Raises:
         ValueError: a label is invalid, or a run does not exist.
     """
-    read = [_read_directories(text) if namespace is None else _read_job(text, namespace) for text in arguments]
+    read = [_read_runs(text) if namespace is None else _read_job(text, namespace) for text in arguments]
     named = iter(_names([run for label, runs in read if not label for run in runs]))
     members: dict[str, list[Run]] = {}
     for label, runs in read:
@@ -64,11 +64,6 @@ def _names_by(read: Callable[[Run], settings.Settings], runs: Sequence[Run]) -> 
     return [names[settings.identity(values)] for values in by_run]
 
 
-def _read_directories(text: str) -> tuple[str, list[Run]]:
-    label, directories = _parse(text)
-    return label, [read_run(directory) for directory in directories]
-
-
 def _read_job(text: str, namespace: str) -> tuple[str, list[Run]]:
     label, equals, name = text.rpartition("=")
     if equals:
@@ -82,19 +77,19 @@ def _check_label(label: str, text: str) -> None:
         raise ValueError(f"{text}: {label!r} is not a label; write letters, digits and ._+:- (40 at most) before the =")
 
 
-def _parse(text: str) -> tuple[str, list[Path]]:
-    """The label, empty if there is none, and the run directories."""
+def _read_runs(text: str) -> tuple[str, list[Run]]:
+    """The label, empty if there is none, and the runs in the directories that an argument names."""
     path = Path(text)
     if path.is_file():
         return "", []
     label, equals, rest = text.partition("=")
     if path.exists() or not equals:
-        return "", [path]
+        return "", [read_run(path)]
     _check_label(label, text)
     if Path(rest).is_dir():
-        return label, [Path(rest)]
+        return label, [read_run(Path(rest))]
     # Path.glob does not accept absolute patterns.
     directories = [Path(match) for match in sorted(glob.glob(rest)) if Path(match).is_dir()]  # noqa: PTH207
     if not directories:
         raise ValueError(f"{text}: directory {rest} does not exist; give a run directory")
-    return label, directories
+    return label, list(map(read_run, directories))

@@ -22,18 +22,13 @@ _JUST_BEYOND = 1.02
 """Tolerance for showing the last evaluations of runs that cost slightly more than the cheapest one."""
 
 _TOKENS, _PRICE = COSTS["tokens"], COSTS["price"]
+_ABOUT_TIME = "Evaluations count too. Only compare runs that had the same hardware and load."
 _FURTHER = (
     ("by_tokens", _TOKENS.name, _TOKENS.name, _TOKENS.meaning, _TOKENS.spent),
     ("by_price", _PRICE.name, _PRICE.name, _PRICE.meaning, _PRICE.spent),
     ("by_samples", "samples", "samples drawn", "", from_totals(total_samples)),
     ("by_iteration", "iteration", "iteration", "", ITERATIONS),
-    (
-        "by_time",
-        "wall time",
-        "seconds",
-        "Evaluations count too. Only compare runs that had the same hardware and load.",
-        WALL_TIME,
-    ),
+    ("by_time", "wall time", "seconds", _ABOUT_TIME, WALL_TIME),
 )
 """The smaller plots: name, title, label of the axis, remark and cost."""
 _MAY_BE_UNKNOWN = ("by_price", "by_time")

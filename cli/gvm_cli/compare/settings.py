@@ -1,7 +1,8 @@
 """The settings in which runs differ, and names made of them. Pure."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePath
 
 from gvm_api.job_file import changes
@@ -94,12 +95,14 @@ def names(variants: Sequence[Settings]) -> list[str]:
         ["uniform", "gvm learningRate=1e-05", "gvm learningRate=0.0001"]
     """
     has_one_policy = POLICY not in differing(variants)
-    labels = []
+    labels, seen = [], Counter[str]()
     for settings in variants:
         peers = [peer for peer in variants if peer[POLICY] == settings[POLICY]]
         parts = _parts(settings, _worth_naming(peers), peers)
-        labels.append(" ".join(parts if parts and has_one_policy else [str(settings[POLICY]), *parts]))
-    return list(_unique(labels))
+        name = " ".join(parts if parts and has_one_policy else [str(settings[POLICY]), *parts])
+        seen[name] += 1
+        labels.append(name if seen[name] == 1 else f"{name} ({seen[name]})")
+    return labels
 
 
 def _parts(settings: Settings, keys: Sequence[str], peers: Sequence[Settings]) -> list[str]:
@@ -111,14 +114,6 @@ def _short_value(value: object, values: Sequence[object]) -> str:
     is_enough = len({PurePath(str(each)).name for each in values}) == len(set(map(str, values)))
     is_path = isinstance(value, str) and "://" not in value
     return value_text(PurePath(str(value)).name or value if is_path and is_enough else value)
-
-
-def _unique(labels: Iterable[str]) -> Iterator[str]:
-    """The names, with a number appended to repeated ones."""
-    seen: list[str] = []
-    for name in labels:
-        seen.append(name)
-        yield name if seen.count(name) == 1 else f"{name} ({seen.count(name)})"
 
 
 def _worth_naming(variants: Sequence[Settings]) -> list[str]:

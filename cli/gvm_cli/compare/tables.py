@@ -128,33 +128,15 @@ def result_table(comparison: Comparison) -> Table:
     base, unit, form = comparison.baseline, comparison.cost.unit, comparison.form
     is_graded = any(row.reward and row.accuracy and row.reward.mean != row.accuracy.mean for row in comparison.results)
     others = [metric for metric in FORMATS if metric != comparison.metric and is_graded]
-    rows: Table = [
-        (
-            "group",
-            "policy",
-            "seeds",
-            *(FORMATS[metric].name for metric in others),
-            f"{form.name} at {comparison.limit:,.0f} {unit}",
-            f"difference from {base}",
-            f"{unit} to {form.value(comparison.best)}",
-            f"fewer {unit}",
-        )
-    ]
-    return rows + [
-        (
-            result.label,
-            result.policy,
-            str(result.num_seeds),
-            *(_mean(result, metric) for metric in (*others, comparison.metric)),
-            "baseline"
-            if result.difference is None
-            else ("about " if comparison.is_difference_interpolated(result) else "")
-            + _difference(result.difference, form),
-            _format_cost_to_reach(comparison, result.cost_to_best),
-            _ratio(result),
-        )
-        for result in comparison.results
-    ]
+    scores = [*(FORMATS[metric].name for metric in others), f"{form.name} at {comparison.limit:,.0f} {unit}"]
+    savings = f"{unit} to {form.value(comparison.best)}", f"fewer {unit}"
+    rows: Table = [("group", "policy", "seeds", *scores, f"difference from {base}", *savings)]
+    for result in comparison.results:
+        scores = [_mean(result, metric) for metric in (*others, comparison.metric)]
+        savings = _format_cost_to_reach(comparison, result.cost_to_best), _ratio(result)
+        difference = _difference(comparison, result)
+        rows.append((result.label, result.policy, str(result.num_seeds), *scores, difference, *savings))
+    return rows
 
 
 def savings_table(comparisons: Mapping[CostName, Comparison | None]) -> Table:
@@ -166,13 +148,7 @@ def savings_table(comparisons: Mapping[CostName, Comparison | None]) -> Table:
     if first is None:
         return []
     rows = [
-        (
-            result.label,
-            *(
-                "unknown" if comparison is None else _ratio(comparison.results[index])
-                for comparison in comparisons.values()
-            ),
-        )
+        (result.label, *(_ratio(each.results[index]) if each else "unknown" for each in comparisons.values()))
         for index, result in enumerate(first.results)
         if result.label != first.baseline
     ]
@@ -243,10 +219,12 @@ def _mean(result: Result, metric: Metric) -> str:
     return _mark(result.is_interpolated) + form.value(interval.mean) + spread
 
 
-def _difference(interval: Interval, form: MetricFormat) -> str:
-    mean, half = interval.mean, interval.half
+def _difference(comparison: Comparison, result: Result) -> str:
+    if (interval := result.difference) is None:
+        return "baseline"
+    form, mean, half = comparison.form, interval.mean, interval.half
     spread = _values(interval, form, "+") if math.isnan(half) else f" ({form.interval(mean - half, mean + half, '+')})"
-    return form.difference(mean) + spread
+    return ("about " if comparison.is_difference_interpolated(result) else "") + form.difference(mean) + spread
 
 
 def _values(interval: Interval, form: MetricFormat, sign: str = "") -> str:

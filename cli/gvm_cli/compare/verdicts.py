@@ -1,7 +1,6 @@
 """The conclusions of a comparison, in sentences that claim no more than the intervals show. Pure."""
 
 import math
-from functools import partial
 
 from gvm_cli.compare.comparison import Comparison, Result
 from gvm_cli.compare.seed_statistics import ENOUGH_SEEDS, FEWEST_SEEDS, Interval, Ratio
@@ -16,25 +15,25 @@ def verdicts(comparison: Comparison) -> list[str]:
             f"These {only.num_seeds} runs repeat one experiment with different seeds, so they were averaged. "
             "To compare them with each other, give each a label: A=RUN_DIR B=RUN_DIR."
         ]
-    say = partial(_verdict, comparison)
-    return [text for result in comparison.results if result.difference is not None for text in say(result)]
+    sentences = []
+    for result in comparison.results:
+        if result.difference is not None and result.ratio is not None:
+            sentences.append(_about_score(comparison, result, result.difference, result.ratio.num_seeds))
+            sentences.append(_about_cost(comparison, result, result.ratio))
+    return sentences
 
 
-def _verdict(comparison: Comparison, result: Result) -> list[str]:
-    assert result.difference is not None
-    assert result.ratio is not None
-    return [_about_score(comparison, result, result.difference), _about_cost(comparison, result, result.ratio)]
-
-
-def _about_score(comparison: Comparison, result: Result, difference: Interval) -> str:
+def _about_score(comparison: Comparison, result: Result, difference: Interval, num_seeds: int) -> str:
     base, place = comparison.baseline, f"At {comparison.limit:,.0f} {comparison.cost.name}"
     points = comparison.form.difference(difference.mean)
     points += " (interpolated)" if comparison.is_difference_interpolated(result) else ""
     if math.isnan(difference.half):
         side = "is ahead of" if difference.mean > 0 else "is behind" if difference.mean < 0 else "is level with"
-        return f"{place} {result.label} {side} {base}: {points}{_without_interval(comparison, result)}"
+        end = _without_interval(comparison, result, difference, num_seeds)
+        return f"{place} {result.label} {side} {base}: {points}{end}"
     ends = comparison.form.interval(difference.mean - difference.half, difference.mean + difference.half, "+")
-    interval = f"{points}, 95% interval {ends} ({_seeds(result)})"
+    seeds = f"{result.num_pairs} pairs of seeds" if result.num_pairs else "seeds not paired"
+    interval = f"{points}, 95% interval {ends} ({seeds})"
     if not difference.excludes_zero:
         return f"{place} {result.label} and {base} cannot be told apart: {interval}."
     amount = "more" if difference.mean > 0 else "less"
@@ -42,15 +41,13 @@ def _about_score(comparison: Comparison, result: Result, difference: Interval) -
     return f"{place} {result.label} {relation} than {base}: {interval}."
 
 
-def _without_interval(comparison: Comparison, result: Result) -> str:
+def _without_interval(comparison: Comparison, result: Result, difference: Interval, num_seeds: int) -> str:
     """The end of a sentence about a difference, with the seeds' values in place of an interval."""
-    assert result.difference is not None
-    assert result.ratio is not None
-    form, num_seeds = comparison.form, result.ratio.num_seeds
+    form = comparison.form
     if num_seeds == 1:
         return ", but one seed does not show how much that varies. Use at least three seeds for each."
     if result.num_pairs:
-        values = f"pairs of seeds: {listed(result.difference, form, '+')}"
+        values = f"pairs of seeds: {listed(difference, form, '+')}"
     else:
         sides = [row for row in comparison.results if row.label in (result.label, comparison.baseline)]
         scores = {row.label: row.accuracy if comparison.metric == "accuracy" else row.reward for row in sides}
@@ -119,7 +116,3 @@ def _bound(ratio: float) -> str:
     if math.isinf(ratio):
         return "from the start"
     return f"{ratio:.2f}" if ratio > 0 else "none"
-
-
-def _seeds(result: Result) -> str:
-    return f"{result.num_pairs} pairs of seeds" if result.num_pairs else "seeds not paired"

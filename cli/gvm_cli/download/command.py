@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from gvm_api import names
+from gvm_cli.cluster_choice import Namespace
 from gvm_cli.download.copying import download_whole, resolve
 from gvm_cli.records.cluster_session import exit_on_transfer_errors
 from gvm_cli.records.job_files import JobFiles
@@ -18,9 +19,7 @@ def download(
     path: Annotated[
         str | None, typer.Option(help="File or folder in the run directory; . for all of it. Default: the model.")
     ] = None,
-    namespace: Annotated[
-        str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
-    ] = None,
+    namespace: Namespace = None,
     claim: Annotated[str | None, typer.Option(help="The storage.existingClaim of a job that was deleted.")] = None,
 ) -> None:
     """Download a job's trained model, or other files, from a cluster.

@@ -5,15 +5,13 @@ from collections.abc import Sequence
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, MaxNLocator, NullLocator
-from numpy.typing import NDArray
 
 from gvm_api.wording import compact
-from gvm_cli.drawing.plots import INK, MUTED, SERIES
+from gvm_cli.drawing.plots import MUTED, SERIES
+from gvm_cli.records.curves import FloatArray
 from gvm_cli.terminal import printable
 from gvm_runs.display.curves import Curve
 from gvm_runs.display.series import Scale
-
-FloatArray = NDArray[np.float64]
 
 _DASHES = ("-", "--", ":")
 _MOST_DOTS = 40
@@ -35,17 +33,12 @@ def draw_lines(axes: Axes, curves: Sequence[Curve]) -> None:
 
 def draw_stack(axes: Axes, parts: Sequence[Curve]) -> None:
     """A bar per iteration with its parts stacked in the given order. Parts that are always 0 are left out."""
-    edges, below = bar_edges(parts[0].x), np.zeros(len(parts[0].x))
+    edges, below = _bar_edges(parts[0].x), np.zeros(len(parts[0].x))
     for index, part in enumerate(parts):
         if np.nansum(part.y) > 0:
             top, colour = below + np.nan_to_num(part.y), _colour(part, index)
             axes.stairs(top, edges, baseline=below, fill=True, color=colour, label=_legend_label(part.label))
             below = top
-
-
-def draw_level(axes: Axes, y: float, label: str) -> None:
-    """A dashed line across the plot."""
-    axes.axhline(y, color=INK, linewidth=1, linestyle="--", label=label)
 
 
 def _colour(curve: Curve, index: int) -> str:
@@ -95,7 +88,7 @@ def in_short() -> FuncFormatter:
     return FuncFormatter(lambda value, _: compact(value))
 
 
-def bar_edges(iterations: Sequence[int]) -> FloatArray:
+def _bar_edges(iterations: Sequence[int]) -> FloatArray:
     """Edges of the bars of iterations: halfway between neighbours."""
     centres = np.array(iterations, dtype=float)
     between = (centres[1:] + centres[:-1]) / 2

@@ -17,35 +17,22 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 INK, MUTED, GRID = "#1d1d20", "#5d5d63", "#dcdce1"
-SERIES = (
-    "#1f6fc4",
-    "#c8620a",
-    "#12805c",
-    "#8346b8",
-    "#c2334d",
-    "#0f7f8c",
-    "#7d6f0a",
-    "#b0569a",
-    "#4a5fd0",
-    "#8a5a3c",
-    "#5b8c1a",
-)
+_SERIES = {
+    "#1f6fc4": "#6cb0f5",
+    "#c8620a": "#f2a154",
+    "#12805c": "#4cc79a",
+    "#8346b8": "#c397ee",
+    "#c2334d": "#f28a9a",
+    "#0f7f8c": "#5ac8d6",
+    "#7d6f0a": "#d0c04f",
+    "#b0569a": "#e79ad2",
+    "#4a5fd0": "#98a6ff",
+    "#8a5a3c": "#cfa184",
+    "#5b8c1a": "#a5d35f",
+}
+SERIES = tuple(_SERIES)
 """Colours of series, in order of use. They can be told apart with the common colour-vision deficiencies."""
-
-_DARK_SERIES = (
-    "#6cb0f5",
-    "#f2a154",
-    "#4cc79a",
-    "#c397ee",
-    "#f28a9a",
-    "#5ac8d6",
-    "#d0c04f",
-    "#e79ad2",
-    "#98a6ff",
-    "#cfa184",
-    "#a5d35f",
-)
-_DARK = dict(zip((INK, MUTED, GRID, *SERIES), ("#ececef", "#a8a8b0", "#3b3b42", *_DARK_SERIES), strict=True))
+_DARK = {INK: "#ececef", MUTED: "#a8a8b0", GRID: "#3b3b42"} | _SERIES
 """The colour that replaces each one in dark mode."""
 
 Draft = tuple[str, str, str, Figure]
@@ -67,6 +54,8 @@ _STYLE: dict[Any, Any] = {
     "font.size": 9,
     "grid.color": GRID,
     "grid.linewidth": 0.6,
+    "legend.borderaxespad": 0.3,
+    "legend.columnspacing": 1.2,
     "legend.frameon": False,
     "legend.fontsize": 8,
     "legend.handlelength": 1.4,
@@ -115,15 +104,7 @@ def add_legend(axes: Axes) -> None:
         handles, labels = axes.get_legend_handles_labels()
         room = int((_width(axes) - _HANDLE_INCHES) / _CHARACTER_INCHES)  # a wider legend would squeeze the plot
         num_columns, labels = _legend_columns(labels, _width(axes)), [textwrap.fill(label, room) for label in labels]
-        axes.legend(
-            handles,
-            labels,
-            loc="lower left",
-            bbox_to_anchor=(-0.1, 1),
-            ncols=num_columns,
-            columnspacing=1.2,
-            borderaxespad=0.3,
-        )
+        axes.legend(handles, labels, loc="lower left", bbox_to_anchor=(-0.1, 1), ncols=num_columns)
 
 
 def _width(axes: Axes) -> float:

@@ -1,9 +1,8 @@
 """`gvm eval`: measure models on held-out data, with a job's template, tools and reward."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -23,17 +22,8 @@ from gvm_cli.records.local_runs import find_run
 from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.terminal import exit_on_problems, new_console, printable, warn
-from gvm_cli.trials.running import (
-    AsJson,
-    InCluster,
-    Namespace,
-    Outcome,
-    Timeout,
-    finding_of,
-    run_here,
-    trial_job,
-)
+from gvm_cli.terminal import exit_on_problems, invalid_job, new_console, tell, warn
+from gvm_cli.trials.running import AsJson, InCluster, Namespace, Timeout, finding_of, run_trial, trial_job
 from gvm_operator.children.site import RUN_DIR
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import pins_of_model
@@ -89,11 +79,9 @@ def evaluate(
     # With --cluster, an argument that is not a file names a job.
     is_run = file.is_dir() or not (is_here or file.exists() or file.suffix)
     if is_here and not (file.exists() or file.suffix):
-        raise InvalidJobError(
-            [SpecProblem(str(file), "is no run directory or job file", "for a job in a cluster, add --cluster")]
-        )
+        raise invalid_job(str(file), "is no run directory or job file", "for a job in a cluster, add --cluster")
     if is_run and run_dir is not None:
-        raise InvalidJobError([SpecProblem("--run-dir", f"has no effect, because {file} names the run", "remove it")])
+        raise invalid_job("--run-dir", f"has no effect, because {file} names the run", "remove it")
     with ExitStack() as stack:
         if not is_run:
             job, warnings = read_here(file, overrides)
@@ -110,18 +98,29 @@ def evaluate(
             sets = [dataset if dataset in names else _rebase_path(start, dataset) for dataset in sets]
         else:
             job, best = _job_in_cluster(file, namespace)
-            job, model_paths = (
-                with_changes(job, overrides),
-                model_paths or [best or default_in_cluster(str(file), namespace)],
-            )
+            job = with_changes(job, overrides)
+            model_paths = model_paths or [best or default_in_cluster(str(file), namespace)]
             run_dir = Path(RUN_DIR, job.metadata.name)
         job = with_sets(job, sets, {"split": split, "limit": limit, "samples": samples, "temperature": temperature})
         if is_here:
             plan = _plan_here(job, model_paths, run_dir)
         else:
-            plan = _plan_in_cluster(job, model_paths, run_dir if is_run else None, namespace, timeout)
+            plan = _plan_in_cluster(job, model_paths, run_dir if is_run else None)
         variables = {name: str(value) for name, value in {EVAL_RUN: plan.run_dir, EVAL_LIMIT: limit}.items() if value}
-        _execute(plan, variables, timeout=timeout, keep=keep, as_json=as_json)
+        results: dict[str, Evaluated] = {}
+        try:
+            for model, model_job in plan.jobs.items():
+                copy = trial_job(model_job, "eval", timeout=timeout, variables=variables)
+                outcome = run_trial(copy, beside=plan.beside, namespace=namespace, timeout=timeout)
+                result = finding_of(outcome, Evaluated, "an evaluation")
+                results[model.name] = result.model_copy(update={"iteration": model.iteration or result.iteration})
+                if keep:
+                    tell(f"responses of {model.name}: gvm samples {outcome.run} --eval")
+                else:
+                    outcome.tidy()
+        finally:  # one model's failure must not cost the results of those before it
+            if results:
+                _print(results, as_json=as_json)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -129,7 +128,8 @@ class _Plan:
     jobs: dict[Model, GVMTrainingJob]
     run_dir: Path | None
     """The run on whose held-out rows all models are measured."""
-    start: Callable[[GVMTrainingJob], Outcome]
+    beside: Path | None = None
+    """See `run_trial`."""
 
 
 def _rebase_path(start: Path, path: str) -> str:
@@ -171,22 +171,13 @@ def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path 
         run_dir if set(model_paths) != {job.spec.model.path} else None,
     ]
     source_run = next((path.absolute() for path in runs if path and RunDirectory(path).job.is_file()), None)
-    if named_run is None and source_run == run_dir.absolute():
-        _warn_if_other_task(job, RunDirectory(run_dir))
-    return _Plan(jobs=jobs, run_dir=source_run, start=partial(run_here, beside=run_dir))
+    is_guessed = named_run is None and source_run == run_dir.absolute()  # job files with one name share their runs
+    if is_guessed and (paths := RunDirectory(run_dir).read_job().spec.dataset.paths) != job.spec.dataset.paths:
+        warn([f"{run_dir} is the newest run of this name, but trained on {paths!r}; choose another with --run-dir"])
+    return _Plan(jobs=jobs, run_dir=source_run, beside=run_dir)
 
 
-def _warn_if_other_task(job: GVMTrainingJob, newest: RunDirectory) -> None:
-    """Job files with the same name share their run directories."""
-    if (paths := newest.read_job().spec.dataset.paths) != job.spec.dataset.paths:
-        warn([f"{newest.path} is the newest run of this name, but trained on {paths!r}; choose another with --run-dir"])
-
-
-def _plan_in_cluster(
-    job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None, namespace: str | None, timeout: int
-) -> _Plan:
-    from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load
-
+def _plan_in_cluster(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None) -> _Plan:
     models = [model_in_cluster(path, job_name=job.metadata.name) for path in model_paths]
     runs = [named_run, *(model.run_dir for model in models if model.path != job.spec.model.path)]
     source_run = next(filter(None, runs), None)
@@ -194,23 +185,7 @@ def _plan_in_cluster(
         model: with_model(job, model.path, volume_of=run_dir.name if (run_dir := model.run_dir or source_run) else None)
         for model in models
     }
-    return _Plan(jobs=jobs, run_dir=source_run, start=partial(run_in_cluster, namespace=namespace, timeout=timeout))
-
-
-def _execute(plan: _Plan, variables: dict[str, str], *, timeout: int, keep: bool, as_json: bool) -> None:
-    results: dict[str, Evaluated] = {}
-    try:
-        for model, job in plan.jobs.items():
-            outcome = plan.start(trial_job(job, "eval", timeout=timeout, variables=variables))
-            result = finding_of(outcome, Evaluated, "an evaluation")
-            results[model.name] = result.model_copy(update={"iteration": model.iteration or result.iteration})
-            if keep:
-                typer.echo(printable(f"responses of {model.name}: gvm samples {outcome.run} --eval"), err=True)
-            else:
-                outcome.tidy()
-    finally:  # one model's failure must not cost the results of those before it
-        if results:
-            _print(results, as_json=as_json)
+    return _Plan(jobs=jobs, run_dir=source_run)
 
 
 def _check(job: GVMTrainingJob) -> list[SpecProblem]:

@@ -7,9 +7,9 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.base import Manifest
-from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.load import validate_job
 from gvm_api.spec import GVMTrainingJob
+from gvm_cli.terminal import invalid_job
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children import model_copy, placement
 from gvm_operator.children.site import CODE_DIR, RUN_DIR
@@ -37,9 +37,7 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
         name = _free_name(dataset, taken=[*chosen, *job_sets]) if dataset not in job_sets else dataset
         chosen[name] = job_sets.get(dataset) or {**_inherited_fields(job), "name": name, "path": dataset}
     if not chosen:
-        raise InvalidJobError(
-            [SpecProblem("--dataset", "is missing, and the job has no spec.evaluation.datasets", "give one of them")]
-        )
+        raise invalid_job("--dataset", "is missing, and the job has no spec.evaluation.datasets", "give one of them")
     changes = {name: value for name, value in fields.items() if value is not None}
     # A limit would change which rows holdOut chooses, so the learner applies it to the chosen ones.
     without_limit = {name: value for name, value in changes.items() if name != "limit"}

@@ -4,10 +4,8 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError
 from gvm_api.spec import ModelSpec
-from gvm_cli.terminal import warn
+from gvm_cli.terminal import invalid_job, warn
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 from gvm_operator.children.site import RUN_DIR
@@ -33,7 +31,7 @@ def default_model(run: RunDirectory) -> Model:
     try:
         chosen = RunModels(run, run.read_job().spec).choose()
     except ValueError as error:
-        raise InvalidJobError([SpecProblem(str(run.path), str(error), "name a model with --model")]) from error
+        raise invalid_job(str(run.path), str(error), "name a model with --model") from error
     path = run.best_model if chosen.role == "best" else run.final_model if chosen.role == "final" else chosen.model
     return model_here(str(path), run_dir=run.path)
 
@@ -56,14 +54,9 @@ def model_here(model_path: str, *, run_dir: Path) -> Model:
         InvalidJobError: the run has no such model, or it is an adapter whose base model is gone or has changed.
     """
     if (named := RunDirectory(Path(model_path))).checkpoints.is_dir() and not Path(model_path, "config.json").exists():
-        raise InvalidJobError(
-            [SpecProblem("--model", f"{model_path} is a run", f"give {named.best_model} or {named.final_model}")]
-        )
-    name = _model_folder(
-        str(run_dir / model_path)
-        if model_path.startswith("checkpoints/") and not Path(model_path).exists()
-        else model_path
-    )
+        raise invalid_job("--model", f"{model_path} is a run", f"give {named.best_model} or {named.final_model}")
+    is_in_run = model_path.startswith("checkpoints/") and not Path(model_path).exists()
+    name = _model_folder(str(run_dir / model_path) if is_in_run else model_path)
     model = Model(name=name, path=name)
     try:
         if (place := run_of_model(Path(name))) is not None:
@@ -73,7 +66,7 @@ def model_here(model_path: str, *, run_dir: Path) -> Model:
         if is_adapter(model.path):
             _check_base(model)
     except ValueError as error:
-        raise InvalidJobError([SpecProblem(f"--model {name}", str(error))]) from error
+        raise invalid_job(f"--model {name}", str(error)) from error
     return model
 
 
@@ -84,7 +77,7 @@ def _check_base(adapter: Model) -> None:
     if Path(base).is_dir():
         describe_model(ModelSpec(path=adapter.path))
         if adapter.run_dir and ModelOrigin.read(Path(adapter.path)) is None:
-            warn([f"{adapter.name} is from before release 0.6.0, so whether {base} has changed cannot be checked"])
+            warn([f"{adapter.name} has no fingerprint of its model, so whether {base} has changed cannot be checked"])
     elif adapter.run_dir and not (inputs.model.is_on_hub if inputs else is_hub_id(base)):
         raise ValueError(
             f"is an adapter for {base!r}, which does not exist; restore that model, or evaluate what "

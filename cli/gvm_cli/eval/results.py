@@ -61,9 +61,7 @@ def _without_accuracy(evaluated: Evaluated, names: Collection[str]) -> Evaluated
 
 
 def _difference(first: EvaluatedSet, second: EvaluatedSet, metric: Metric) -> Estimate | None:
-    before, after = (
-        SetResults(accuracies=evaluated.accuracies, rewards=evaluated.rewards) for evaluated in (first, second)
-    )
+    before, after = (SetResults(accuracies=each.accuracies, rewards=each.rewards) for each in (first, second))
     return after.minus(before, metric)
 
 

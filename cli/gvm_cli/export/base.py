@@ -8,6 +8,7 @@ from pathlib import Path
 
 from gvm_api.job_models import JobModel
 from gvm_api.spec import JobSpec, ModelSpec
+from gvm_cli.export.migrations import records_commits
 from gvm_cli.records.recorded_job import working_directory
 from gvm_host.model_fingerprint import changed_files, settings_checksums, weights_fingerprint
 from gvm_host.model_folder import base_of, is_adapter, is_hub_id, read_adapter_config
@@ -79,7 +80,7 @@ def check_base(run: RunDirectory, chosen: ChosenModel, base: Base, *, merges: bo
         return []
     unchecked = f"whether the adapter was trained on {base.path} cannot be checked"
     if (origin := ModelOrigin.read(chosen.model)) is None:
-        return [f"{unchecked}, because releases before 0.6.0 recorded no fingerprint of the model"]
+        return [f"{unchecked}, because the run has recorded no fingerprint of the model"]
     if base.is_on_hub and not merges:
         return [f"{unchecked} without downloading that model"]
     folder = Path(locate(ModelSpec(path=base.path, revision=base.revision)).weights)
@@ -97,12 +98,7 @@ def check_base(run: RunDirectory, chosen: ChosenModel, base: Base, *, merges: bo
 
 def _hub_commits(chosen: ChosenModel) -> Mapping[str, str] | None:
     """The commits of the models that the run took from the hub, by ID. None if the checkpoint does not say."""
-    if chosen.checkpoint is None or checkpoint_format(chosen.checkpoint) < 3:
+    if chosen.checkpoint is None or not records_commits(chosen.checkpoint):
         return None
     file = chosen.checkpoint / "hub.json"
     return dict(json.loads(file.read_bytes())["commits"]) if file.exists() else {}
-
-
-def checkpoint_format(checkpoint: Path) -> int:
-    """See `gvm_trainer.checkpoints.store.FORMAT`. 0 if the checkpoint states none."""
-    return int(json.loads((checkpoint / "loop.json").read_bytes()).get("format", 0))

@@ -18,7 +18,7 @@ from gvm_cli.export.writing import Format
 from gvm_cli.packages import missing_package
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.run import open_run
-from gvm_cli.terminal import exit_on_problems, printable, warn
+from gvm_cli.terminal import exit_on_problems, fail, printable, warn
 from gvm_host.model_folder import is_adapter
 from gvm_runs.directory import RunDirectory
 from gvm_runs.history import History, without_skipped_sft
@@ -80,9 +80,7 @@ def export(
             url = hub.push(directory, push, endpoint=endpoint, is_public=public, message=f"Upload {description}")
             typer.echo(f"pushed to {url}")
     except (ModuleNotFoundError, OutageError, hub.PushError) as error:
-        problem = str(missing_package(error.name or "") if isinstance(error, ModuleNotFoundError) else error)
-        typer.echo(f"gvm: {printable(problem)}", err=True)
-        raise typer.Exit(1) from error
+        fail(str(missing_package(error.name or "") if isinstance(error, ModuleNotFoundError) else error))
 
 
 def _export_to_claim(job: Path, target: str, options: list[str], namespace: str | None) -> None:
@@ -131,10 +129,11 @@ def _write(
     extracts = _fetch(
         location, run, chosen, form, first=min((line.iteration for line in lines if line.eval), default=0)
     )
-    _fetch_source_models(location, job.spec, needs_base=extracts or is_adapter(str(chosen.model)))
+    needs_base = extracts or is_adapter(str(chosen.model))
+    _fetch_source_models(location, job.spec, needs_base=needs_base)
     writing.check_intact(chosen, ("model", "state") if extracts else ("model",))
     base = find_base(run, job.spec, chosen, base_model=base_model, extracts=extracts)
-    if extracts or is_adapter(str(chosen.model)):
+    if needs_base:
         warn(check_base(run, chosen, base, merges=form == "merged"))
     inputs = RunInputs.read(run.path)
     with writing.new_folder(directory) as folder:
@@ -171,13 +170,8 @@ def _write(
         warn([f"the adapter names its model as {base.path}, which others cannot load; give a hub ID with --base-model"])
     kind = "adapter" if form == "adapter" else "model"
     description = f"the {f'{chosen.role} {kind}'.strip()} of {job.metadata.name}, from iteration {chosen.iteration}"
-    typer.echo(
-        printable(
-            "\n  ".join(
-                [f"wrote {description}, to {directory}", *card.evaluation(run, job.spec, lines, chosen), *notes]
-            )
-        )
-    )
+    summary = [f"wrote {description}, to {directory}", *card.evaluation(run, job.spec, lines, chosen), *notes]
+    typer.echo(printable("\n  ".join(summary)))
     return description
 
 

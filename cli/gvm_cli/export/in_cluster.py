@@ -12,6 +12,7 @@ from typing import Self
 from kubernetes.utils import parse_quantity
 
 from gvm_api import names, resolved
+from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.records import reader_pod
 from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession, Manifest
@@ -72,11 +73,11 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
             sys.stderr.write(f"gvm: created claim {target.claim} of {size}, which stays until you delete it\n")
         if files.is_deleted:  # its claim has only recorded how the allocator mounted it
             learner = job.spec.learner.model_copy(update=dict(job.spec.allocator) | {"image": None})
-            job = job.model_copy(update={"spec": job.spec.model_copy(update={"learner": learner})})
+            job = with_value(job, "spec.learner", learner)
         pod = partial(
             exporter, job, images, target, options, owner=files.owner, recorded=recorded, num_parameters=num_parameters
         )
-        code, log = session.run(lambda sets_user_id: pod(sets_user_id=sets_user_id), f"exports job {name}")
+        code, log = session.run(pod, f"exports job {name}")
     log = log.replace(f"{_MOUNT}/{target.folder}", str(target)).replace(cluster_site(job, images).run_dir, name)
     for line in log.splitlines():
         print(printable(line), file=sys.stderr if code or line.startswith("gvm: ") else sys.stdout)
@@ -168,9 +169,7 @@ def _resources(spec: JobSpec, num_parameters: int | None, *, form: str) -> Manif
     if lora is not None and _DISK in amounts:
         requests[_DISK] = amounts[_DISK]
     if lora is not None and lora.export != form:
-        enough = [
-            amount for amount in (amounts.get("memory"), _model_memory(spec, num_parameters)) if amount is not None
-        ]
+        enough = [size for size in (amounts.get("memory"), _model_memory(spec, num_parameters)) if size is not None]
         requests["memory"] = min(enough, key=parse_quantity, default=_REQUESTS["memory"])
     return {"requests": requests, "limits": learner.limits}
 

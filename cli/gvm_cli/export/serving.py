@@ -14,17 +14,15 @@ _KEPT = ("bos_token_id", "eos_token_id", "pad_token_id", "cache_implementation",
 
 def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
     """Change the files in `folder`, and return what the user must still set or know, in sentences."""
-    first = next(iter(spec.evaluation.datasets), None)
-    temperature, top_p = (first.temperature, first.top_p) if first else (spec.rollout.temperature, 1.0)
-    top_k = (first and first.top_k) or 0
+    temperature, top_p, top_k = sampling_of(spec)
     others = f"with top_k {top_k} and without penalties" if top_k else "without top_k or penalties"
     sampling = f"temperature {temperature:g} and top_p {top_p:g}, {others}"
-    notes = [f"Its run {'evaluated' if first else 'trained'} with {sampling}."]
+    notes = [f"Its run {'evaluated' if spec.evaluation.datasets else 'trained'} with {sampling}."]
     if is_adapter(str(folder)):
         notes.append("Set these in each request, because an adapter gets the defaults of its base model.")
         notes += ["Give the processor the job's processorKwargs."] if spec.model.processor_kwargs else []
     else:
-        notes += _set_defaults(folder, spec, temperature=temperature, top_p=top_p, top_k=top_k)
+        notes += _set_defaults(folder, spec)
         try:
             notes += _adapt_model(folder, spec)
         except ModuleNotFoundError as error:  # copying a model needs none of the learner's packages
@@ -38,6 +36,12 @@ def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
     if needed := [name for name, is_set in per_request.items() if is_set]:
         notes.append(f"Use the job's {' and '.join(needed)} in each request.")
     return notes
+
+
+def sampling_of(spec: JobSpec) -> tuple[float, float, int]:
+    """Temperature, top_p and top_k of the first evaluation set, or else of training."""
+    first = next(iter(spec.evaluation.datasets), None)
+    return (first.temperature, first.top_p, first.top_k or 0) if first else (spec.rollout.temperature, 1.0, 0)
 
 
 def _adapt_model(folder: Path, spec: JobSpec) -> Iterator[str]:
@@ -59,7 +63,8 @@ def _adapt_model(folder: Path, spec: JobSpec) -> Iterator[str]:
             yield "vLLM only accepts its size of image tiles if the package gvm-operator is installed beside it."
 
 
-def _set_defaults(folder: Path, spec: JobSpec, *, temperature: float, top_p: float, top_k: int) -> Iterator[str]:
+def _set_defaults(folder: Path, spec: JobSpec) -> Iterator[str]:
+    temperature, top_p, top_k = sampling_of(spec)
     inherited = read_settings(file := folder / "generation_config.json")
     defaults = {name: inherited[name] for name in _KEPT if name in inherited}
     if temperature:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from gvm_api import resolved
 from gvm_api.spec import DatasetSpec, JobSpec
-from gvm_cli.export.serving import read_settings
+from gvm_cli.export.serving import read_settings, sampling_of
 from gvm_host.model_folder import is_adapter
 from gvm_runs.inputs import PromptFrame, RunInputs
 
@@ -94,11 +94,7 @@ def _as_chat(
     if not system and dataset.system_prompt is not None:
         system = [{"role": "system", "content": dataset.system_prompt.removeprefix(repeated)}]
     messages = [*map(repr, system + frame.history), "{'role': 'user', 'content': prompt}", *map(repr, frame.prefill)]
-    variables = {
-        **({"tools": frame.tools} if frame.tools else {}),
-        **spec.model.chat_template_kwargs,
-        **frame.variables,
-    }
+    variables = ({"tools": frame.tools} if frame.tools else {}) | {**spec.model.chat_template_kwargs, **frame.variables}
     options = "continue_final_message=True" if frame.prefill else "add_generation_prompt=True"
     options += ", return_dict=False"
     if variables:
@@ -154,8 +150,7 @@ def _stand_in(placeholder: str) -> str:
 def _generation(spec: JobSpec) -> list[str]:
     """The settings of the first evaluation set, or of training."""
     first = next(iter(spec.evaluation.datasets), None)
-    temperature, top_p = (first.temperature, first.top_p) if first else (spec.rollout.temperature, 1.0)
-    top_k = (first and first.top_k) or 0
+    temperature, top_p, top_k = sampling_of(spec)
     options = [f"max_new_tokens={(first and first.max_response_tokens) or spec.rollout.max_response_tokens}"]
     options += [f"do_sample=True, {temperature=}, {top_p=}, {top_k=}" if temperature else "do_sample=False"]
     if spec.rollout.stop:

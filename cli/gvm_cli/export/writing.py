@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Literal
 
 from gvm_api.spec import JobSpec
-from gvm_cli.export.base import Base, checkpoint_format
+from gvm_cli.export.base import Base
+from gvm_cli.export.migrations import check_extractable
 from gvm_host.model_folder import ADAPTER_CONFIG, is_adapter
 from gvm_runs.disk.checksums import SUMS, changed_file
 from gvm_runs.inputs import ModelOrigin
@@ -87,7 +88,6 @@ def _extract(chosen: ChosenModel, folder: Path, spec: JobSpec, base: Base) -> No
         raise ValueError(
             f"--format adapter: the checkpoint of iteration {chosen.iteration} is gone; use --format merged"
         )
-    if checkpoint_format(chosen.checkpoint) < 2 and "round_robin_gradients" in str(spec.learner.deepspeed):
-        raise ValueError("--format adapter: release 0.2.0 misnamed matrices with round_robin_gradients; use merged")
+    check_extractable(chosen.checkpoint, spec)
     extract_adapter(chosen.checkpoint / "state", folder, alpha=spec.model.lora.alpha, starting_adapter=base.adapter)
     (folder / "adapter_model.safetensors").chmod((folder / ADAPTER_CONFIG).stat().st_mode)

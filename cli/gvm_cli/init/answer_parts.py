@@ -26,7 +26,7 @@ def read_parts(problems: Problems, stated: str) -> tuple[Problems, str]:
     """
     task = Task(problems)
     written = [as_listed(answer) for row in task.rows if isinstance(answer := row.problem.answer, str)]
-    lists = [items for items in written if isinstance(items, list) and not any(map(_is_object, items))]
+    lists = [items for items in written if isinstance(items, list) and not any(isinstance(i, dict) for i in items)]
     tuples = list(filter(_may_be_a_tuple, lists))
     intervals = [items for items in tuples if len(items) == 2 and items[0] < items[1]]
     has_lists = 2 * len({"": tuples, "ordered": intervals}.get(stated, [])) < len(lists)
@@ -73,10 +73,6 @@ def _with_entry(problems: Problems, entry: str) -> Problems:
     column = problems.data.answer_field
     column += "" if column.endswith((ITEMS, ALTERNATIVES)) else entry
     return replace(problems, data=problems.data.model_copy(update={"answer_field": column}))
-
-
-def _is_object(item: Any) -> bool:
-    return isinstance(item, dict)
 
 
 def _may_be_a_tuple(items: Any) -> bool:

@@ -24,10 +24,11 @@ from gvm_cli.init.plan import DEFAULT_DATASET, DataOptions, DataPlan, RewardPlan
 from gvm_cli.init.question import with_replies
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
-from gvm_cli.terminal import printable, warn
+from gvm_cli.terminal import exit_on_problems, printable, warn
 from gvm_host.model_folder import is_adapter
 
 
+@exit_on_problems()
 def init(
     context: typer.Context,
     file: Annotated[Path, typer.Argument(help="Path of the new job file.")] = Path("job.yaml"),
@@ -100,69 +101,55 @@ def init(
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
     """
     if file.exists() and not force:
-        raise InvalidJobError(
-            [SpecProblem("", f"{file} already exists", "choose another name, or use --force to replace it")]
-        )
+        raise ValueError(f"{file} already exists; choose another name, or use --force to replace it")
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.init.data import plan_data, read_data
     from gvm_cli.init.reward import check_method, check_option, choose_reward
     from gvm_cli.init.token_counts import with_token_counts
     from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt
 
-    try:
-        if not dataset:
-            raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
-        check_option(reward, answer_parts)
-        check_method(algorithm, baseline)
-        check_budget(gpu_hours, gpus)
-        machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
-        policy.verdict()  # refuses a model before its data are read
-        options = DataOptions(
-            prompt_field=prompt_field,
-            answer_field=answer_field,
-            prompt_template=prompt_template,
-            answer_parts=answer_parts,
-            reward=reward,
-        )
-        data, rows = read_data(dataset, dataset_config, options)
-        tokenizer = read_tokenizer(policy)
+    if not dataset:
+        raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
+    check_option(reward, answer_parts)
+    check_method(algorithm, baseline)
+    check_budget(gpu_hours, gpus)
+    machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
+    policy.verdict()  # refuses a model before its data are read
+    options = DataOptions(
+        prompt_field=prompt_field,
+        answer_field=answer_field,
+        prompt_template=prompt_template,
+        answer_parts=answer_parts,
+        reward=reward,
+    )
+    data, rows = read_data(dataset, dataset_config, options)
+    tokenizer = read_tokenizer(policy)
 
-        def plan_task(given: DataOptions) -> tuple[DataPlan, RewardPlan]:
-            check_option(given.reward, given.answer_parts)
-            planned = plan_data(
-                data,
-                rows,
-                given,
-                is_compared=":" not in given.reward,
-                most_held_out=500 if gpus else 64,
-                reads_images=policy.may_read_images,
-            )
-            return planned, choose_reward(given.reward, planned, partial(can_take_instruction, tokenizer, planned.task))
+    def plan_task(given: DataOptions) -> tuple[DataPlan, RewardPlan]:
+        check_option(given.reward, given.answer_parts)
+        planned = plan_data(data, rows, given, most_held_out=500 if gpus else 64, reads_images=policy.may_read_images)
+        return planned, choose_reward(given.reward, planned, partial(can_take_instruction, tokenizer, planned.task))
 
-        plan, chosen = with_replies(plan_task, options, _typed_command(context))
-        if chosen.instruction and not takes_system_prompt(tokenizer, plan.task, chosen.instruction):
-            gap = " " if plan.template.endswith("{prompt}") else "\n\n"  # a row may lack the template's last line
-            plan = replace(plan, template=plan.template + gap + chosen.instruction)
-            chosen = replace(chosen, instruction="")
-        recipe = Recipe(
-            model=policy,
-            data=plan,
-            reward=chosen,
-            algorithm=algorithm,
-            baseline=baseline,
-            lora=lora,
-            response_tokens=response_tokens,
-            max_response_tokens=max_response_tokens,
-            gpu_hours=gpu_hours,
-        )
-        plan = with_token_counts(recipe, tokenizer)
-        text, sizes = sized_job(replace(recipe, data=plan), machine)
-        job = parse_job(text, source="the new job")
-        warnings = _write_if_valid(file, text, job)
-    except InvalidJobError:
-        raise
-    except ValueError as error:
-        raise InvalidJobError([SpecProblem.of(error)]) from error
+    plan, chosen = with_replies(plan_task, options, _typed_command(context))
+    if chosen.instruction and not takes_system_prompt(tokenizer, plan.task, chosen.instruction):
+        gap = " " if plan.template.endswith("{prompt}") else "\n\n"  # a row may lack the template's last line
+        plan = replace(plan, template=plan.template + gap + chosen.instruction)
+        chosen = replace(chosen, instruction="")
+    recipe = Recipe(
+        model=policy,
+        data=plan,
+        reward=chosen,
+        algorithm=algorithm,
+        baseline=baseline,
+        lora=lora,
+        response_tokens=response_tokens,
+        max_response_tokens=max_response_tokens,
+        gpu_hours=gpu_hours,
+    )
+    plan = with_token_counts(recipe, tokenizer)
+    text, sizes = sized_job(replace(recipe, data=plan), machine)
+    job = parse_job(text, source="the new job")
+    warnings = _write_if_valid(file, text, job)
     _print_choices(file, plan, chosen, sizes)
     if is_adapter(model) and job.spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")

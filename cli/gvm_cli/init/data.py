@@ -79,15 +79,9 @@ def _refuse_one_object(rows: Rows, options: DataOptions) -> None:
 
 
 def plan_data(
-    plan: DataPlan,
-    rows: Rows | None,
-    options: DataOptions,
-    *,
-    is_compared: bool,
-    most_held_out: int,
-    reads_images: bool,
+    plan: DataPlan, rows: Rows | None, options: DataOptions, *, most_held_out: int, reads_images: bool
 ) -> DataPlan:
-    """Columns, template and evaluation for the results of `read_data`. `is_compared`: the reward is a built-in one.
+    """Columns, template and evaluation for the results of `read_data`.
 
     Raises:
         ValueError: the data set cannot be used. The message names the fix.
@@ -96,6 +90,7 @@ def plan_data(
     if rows is None:
         note = f"{most_held_out} rows are held out for evaluation."
         return replace(plan, num_held_out=most_held_out, evaluation_note=note)
+    is_compared = ":" not in options.reward  # a built-in reward reads the answers
     rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field or ""))
     training, images, column_notes = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
     training, parts = read_parts(training, options.answer_parts) if is_compared else (training, "")

@@ -39,7 +39,7 @@ def job_text(fields: Fields, annotations: Mapping[str, str]) -> str:
     """The shortest file that gives the job of these fields."""
     settings = job_of(fields).spec.model_dump()
     for path in reversed(list(fields)):
-        if _settings(fewer := _without(fields, path)) == settings:
+        if _settings(fewer := {name: value for name, value in fields.items() if name != path}) == settings:
             fields = fewer
     return _text(fields, annotations)
 
@@ -59,10 +59,6 @@ def _settings(fields: Fields) -> dict[str, Any] | None:
         return JobSpec.model_validate(spec).model_dump()
     except ValidationError:
         return None
-
-
-def _without(fields: Fields, path: str) -> Fields:
-    return {name: value for name, value in fields.items() if name != path}
 
 
 def _text(fields: Fields, annotations: Mapping[str, str]) -> str:

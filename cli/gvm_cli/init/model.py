@@ -73,11 +73,6 @@ class Model:
         side = patch * int(vision.get("spatial_merge_size", 2))
         return round(1.1 * DatasetSpec(path=self.path).image_pixels / side**2)  # sides are rounded to whole patches
 
-    @property
-    def needs_adapter(self) -> bool:
-        """Whether only an adapter can be sent to the servers."""
-        return self.verdict().needs_adapter
-
 
 def read_model(path: str) -> Model:
     """Read a model from a folder or the hub. One that is not found here may still exist where the job will run.

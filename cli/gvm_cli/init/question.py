@@ -9,7 +9,7 @@ from itertools import islice
 import typer
 
 from gvm_cli.init.plan import DataOptions
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import printable, tell
 
 MOST_REPLIES = 3
 
@@ -43,7 +43,7 @@ def _ask(question: OpenQuestionError, command: Sequence[str]) -> str:
         lines = [f"gvm: {question.option} is required here, because {first}", *values, "Run one of these, or adapt it:"]
         for reply, meaning in question.replies.items():
             lines += [f"  # {meaning}", f"  {shlex.join([*command, question.option, reply])}"]
-        typer.echo(printable("\n".join(lines)), err=True)
+        tell("\n".join(lines))
         raise typer.Exit(2)
     numbered = {str(number): reply for number, reply in enumerate(question.replies, start=1)}
     menu = [f"{number}) {reply or "''"}    ({question.replies[reply]})" for number, reply in numbered.items()]

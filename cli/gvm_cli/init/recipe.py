@@ -93,10 +93,8 @@ def _batch_and_length(recipe: Recipe, num_gpus: int, num_rows: int) -> tuple[int
     On small data, at most half of the prompts are sampled in an iteration, so that the allocation has a choice.
     """
     wanted = recipe.batch or min(num_gpus, 4) * (512 if recipe.model.thinks else 1024) or 128
-    group_size, num_usable = (
-        1 if recipe.algorithm == "raftpp" else GROUP,
-        num_rows - num_rows // 10,
-    )  # more may be too long
+    group_size = 1 if recipe.algorithm == "raftpp" else GROUP
+    num_usable = num_rows - num_rows // 10  # more may be too long
     num_samples = min(wanted, max(1, group_size * num_usable // 2))
     most_iterations = 10 * math.floor(_MAX_SAMPLES_PER_PROMPT * max(1, num_rows) / num_samples / 10)
     return num_samples, recipe.max_iterations or (min(90, most_iterations) if num_gpus else 20)

@@ -46,7 +46,7 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
         ValueError: nothing fits the GPUs or the budget, and the message says what would. Or an option is invalid.
     """
     _check_response_tokens(recipe, machine)
-    recipe = replace(recipe, lora=recipe.lora or recipe.model.needs_adapter)
+    recipe = replace(recipe, lora=recipe.lora or recipe.model.verdict().needs_adapter)
     recipe, fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
     spec = job_of(fields).spec
     sized_for = {
@@ -148,7 +148,7 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
         fields = recipe_fields(variant, machine.num_gpus)
         job = _as_it_runs(fields, recipe)
         assumed = _assumptions(recipe, job.spec)
-        layout = cheapest_layout(job, shape, machine, assumed, allows_nccl=not recipe.model.needs_adapter)
+        layout = cheapest_layout(job, shape, machine, assumed, allows_nccl=not recipe.model.verdict().needs_adapter)
         if layout is not None:
             spec = with_fields(job.spec, layout)
             downloaded = recipe.model.downloaded_bytes(shape)

@@ -2,19 +2,17 @@
 
 import json
 import shutil
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import psutil
 import typer
-from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
-from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
+from gvm_api.spec import JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_checks.data_size import held_out_size, training_sizes
 from gvm_checks.model_configuration import read_configuration
@@ -33,7 +31,10 @@ from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code
 from gvm_tasks.prompts.mixture import largest_draw
 
-_ASSUMED = "Assumptions"
+
+def _assumption(about: str, least: float, most: float | None = None) -> Any:
+    """An option that the help lists among the assumptions."""
+    return typer.Option(min=least, max=most, help=about, rich_help_panel="Assumptions")
 
 
 @exit_on_problems()
@@ -49,47 +50,23 @@ def plan(
     ] = None,
     teacher: Annotated[str | None, typer.Option(help="Another teacher, likewise.", show_default=False)] = None,
     prompt_tokens: Annotated[
-        int | None,
-        typer.Option(
-            min=1, help="Mean length of prompts. Default: gvm init's, or half of their limit.", rich_help_panel=_ASSUMED
-        ),
+        int | None, _assumption("Mean length of prompts. Default: gvm init's, or half of their limit.", 1)
     ] = None,
     response_tokens: Annotated[
-        int | None,
-        typer.Option(
-            min=1,
-            help="Mean length of responses. Default: gvm init's, or half of their limit.",
-            rich_help_panel=_ASSUMED,
-        ),
+        int | None, _assumption("Mean length of responses. Default: gvm init's, or half of their limit.", 1)
     ] = None,
-    accept_rate: Annotated[
-        float,
-        typer.Option(min=0.01, max=0.99, help="Share of the samples that are accepted.", rich_help_panel=_ASSUMED),
-    ] = ACCEPT_RATE,
+    accept_rate: Annotated[float, _assumption("Share of the samples that are accepted.", 0.01, 0.99)] = ACCEPT_RATE,
     trained_share: Annotated[
-        float | None,
-        typer.Option(
-            min=0.01, max=1, help="Share of the samples with a gradient. Default: derived.", rich_help_panel=_ASSUMED
-        ),
+        float | None, _assumption("Share of the samples with a gradient. Default: derived.", 0.01, 1)
     ] = None,
     compute_share: Annotated[
-        float,
-        typer.Option(min=0.01, max=1, help="Achieved share of the GPU's peak arithmetic.", rich_help_panel=_ASSUMED),
+        float, _assumption("Achieved share of the GPU's peak arithmetic.", 0.01, 1)
     ] = COMPUTE_SHARE,
     bandwidth_share: Annotated[
-        float,
-        typer.Option(
-            min=0.01, max=1, help="Achieved share of the GPU's peak memory bandwidth.", rich_help_panel=_ASSUMED
-        ),
+        float, _assumption("Achieved share of the GPU's peak memory bandwidth.", 0.01, 1)
     ] = BANDWIDTH_SHARE,
-    network: Annotated[
-        float,
-        typer.Option(min=0.01, help="Bandwidth from the learner to the servers, in Gbit/s.", rich_help_panel=_ASSUMED),
-    ] = 10.0,
-    interconnect: Annotated[
-        float,
-        typer.Option(min=0.01, help="Bandwidth of NCCL between pods, in Gbit/s.", rich_help_panel=_ASSUMED),
-    ] = 100.0,
+    network: Annotated[float, _assumption("Bandwidth from the learner to the servers, in Gbit/s.", 0.01)] = 10.0,
+    interconnect: Annotated[float, _assumption("Bandwidth of NCCL between pods, in Gbit/s.", 0.01)] = 100.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
     """Check whether a job fits its GPUs, and how many GPU hours it takes.
@@ -118,7 +95,6 @@ def plan(
     if teacher_shape := _teacher_shape(job.spec, teacher):
         shape = replace(shape, auxiliary=(teacher_shape,))
     _check_lengths(job.spec, prompt_tokens, response_tokens)
-    _check_requests(job.spec)
     spec, data_remarks = _fitted_to_its_data(job.spec)
     job = job.model_copy(update={"spec": spec})
     if is_on_cpus:
@@ -143,19 +119,6 @@ def plan(
         network=network * 1e9 / 8,
         interconnect=interconnect * 1e9 / 8,
     )
-    _plan_on_gpus(job, shape, gpu_name, assumed, data_remarks, as_json=as_json)
-
-
-def _plan_on_gpus(
-    job: GVMTrainingJob,
-    shape: ModelShape,
-    gpu_name: str,
-    assumed: Assumptions,
-    data_remarks: Sequence[str],
-    *,
-    as_json: bool,
-) -> None:
-    spec = job.spec
     estimated = estimate(job, shape, gpu_name, assumed)
     problems = faults(job, shape, estimated, assumed)
     remarks = [*unmeasured_remarks(spec, shape), *data_remarks]
@@ -255,14 +218,3 @@ def _check_lengths(spec: JobSpec, prompt_tokens: int | None, response_tokens: in
     ):
         if tokens is not None and tokens > most:
             raise ValueError(f"{option} {tokens} is more than {field} allows ({most}); lower it, or raise the field")
-
-
-def _check_requests(spec: JobSpec) -> None:
-    """Kubernetes creates no pod that requests more than its limit."""
-    for role, part in (("rollout", spec.rollout), ("learner", spec.learner), ("allocator", spec.allocator)):
-        for name, request in part.resources.requests.items():
-            if parse_quantity(limit := part.resources.limits.get(name, request)) < parse_quantity(request):
-                raise ValueError(
-                    f"spec.{role}.resources.limits.{name}: {limit} is less than its request of {request}; raise it, "
-                    "or lower the request"
-                )

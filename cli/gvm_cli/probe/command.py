@@ -11,8 +11,6 @@ import typer
 from rich.console import Console
 
 from gvm_api import yaml_format
-from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError
 from gvm_api.spec.teacher import TEACHER
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
 from gvm_api.wording import percent
@@ -22,17 +20,8 @@ from gvm_cli.packages import exit_unless_installed
 from gvm_cli.probe.advice import Advice, advise, format_saving
 from gvm_cli.probe.verdict import Conclusion, verdict_on
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.terminal import new_console, print_table, printable, warn
-from gvm_cli.trials.running import (
-    AsJson,
-    InCluster,
-    Namespace,
-    RunDir,
-    Timeout,
-    finding_of,
-    run_here,
-    trial_job,
-)
+from gvm_cli.terminal import invalid_job, new_console, print_table, printable, warn
+from gvm_cli.trials.running import AsJson, InCluster, Namespace, RunDir, Timeout, finding_of, run_trial, trial_job
 from gvm_runs.verdicts.shares import wilson_interval
 
 _BAR = 30
@@ -64,19 +53,14 @@ def probe(
     job, warnings = read_here(file, overrides)
     if job.spec.algorithm.teacher is not None:
         problem = "a job with a teacher samples uniformly, so there is no allocation to forecast"
-        raise InvalidJobError(
-            [SpecProblem(TEACHER, problem, "to see the teacher's accuracy, use gvm eval with --model")]
-        )
+        raise invalid_job(TEACHER, problem, "to see the teacher's accuracy, use gvm eval with --model")
     copy = trial_job(job, "probe", timeout=timeout, variables={PROBE_PROMPTS: str(prompts)})
-    if cluster or namespace is not None:
-        from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load
-
-        warn(warnings)
-        outcome = run_in_cluster(copy, namespace=namespace, timeout=timeout)
-    else:
-        warn([*warnings, *check_job(job, runs_here=True)])
+    is_here = not cluster and namespace is None
+    warn([*warnings, *(check_job(job, runs_here=True) if is_here else ())])
+    if is_here:
         exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
-        outcome = run_here(copy, beside=run_dir or Path("runs") / job.metadata.name)
+    beside = (run_dir or Path("runs") / job.metadata.name) if is_here else None
+    outcome = run_trial(copy, beside=beside, namespace=namespace, timeout=timeout)
     measured = finding_of(outcome, Probe, "a probe")
     if not measured.remarks:  # which refer to the samples
         outcome.tidy()

@@ -38,9 +38,8 @@ def choice_of(saving: Interval | None) -> Choice:
 
 def verdict_on(job: GVMTrainingJob, probe: Probe) -> Conclusion:
     """The baseline to use. If neither is clearly better, the job keeps its own."""
-    spec, forecast = job.spec, probe.forecast
-    saving = forecast.baseline if forecast else None
-    if conflict := _need_for_groups(spec):
+    saving = probe.forecast.baseline if probe.forecast else None
+    if conflict := _need_for_groups(job.spec):
         reason = f"use groups, which this job needs: {conflict}"
         return Conclusion(baseline="group", reason=reason, settings=advise(job, probe).settings)
     if saving is None:
@@ -60,10 +59,10 @@ def verdict_on(job: GVMTrainingJob, probe: Probe) -> Conclusion:
 def _settings(job: GVMTrainingJob, probe: Probe, choice: Choice) -> dict[str, Fields]:
     algorithm, allocation = job.spec.algorithm, job.spec.allocation
     has_it = algorithm.fits_baseline if choice == BASELINE else algorithm.needs_groups
-    if choice == "undecided" or has_it:
-        return advise(job, probe).settings
-    # Parts of the allocation that gvm_auto lacks go, and the budget stays although its default depends on the baseline.
     needed = advise(job, probe).settings
+    if choice == "undecided" or has_it:
+        return needed
+    # Parts of the allocation that gvm_auto lacks go, and the budget stays although its default depends on the baseline.
     budget = {} if algorithm.samples_per_iteration else {"samplesPerPrompt": allocation.samples_per_prompt}
     sizes = budget | needed.get("allocation", {})
     name = algorithm.name if algorithm.name in WITH_BASELINES else "grpo"

@@ -17,15 +17,13 @@ from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Self
 
-import typer
-
 from gvm_api import names
 from gvm_api.base import Manifest as Manifest
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.cluster_choice import ClusterChoice
-from gvm_cli.terminal import exit_on_problems, printable
+from gvm_cli.terminal import exit_on_problems, fail, printable
 from gvm_operator.decision import claims
 from gvm_operator.decision.observed import end_of, is_active, runs
 
@@ -118,8 +116,8 @@ class ClusterSession:
         except ValueError as error:  # there is no usable kubeconfig
             raise ClusterFilesError(one_line(str(error), 1000)) from error
 
-    def start(self, manifest: Callable[[bool], Manifest], purpose: str, *, has_fallback: bool = False) -> str:
-        """Start a temporary pod, and return its name. `manifest` is told whether it may set a user ID.
+    def start(self, manifest: Callable[..., Manifest], purpose: str, *, has_fallback: bool = False) -> str:
+        """Start a temporary pod, and return its name. `manifest` makes it, given the flag `sets_user_id`.
 
         With `has_fallback`, a pod that cannot be placed is given up after a few seconds, with a `PlacementError`.
         """
@@ -127,7 +125,7 @@ class ClusterSession:
         self._wait_for(name, f"the pod that {purpose}", is_running, _START_SECONDS, has_fallback=has_fallback)
         return name
 
-    def run(self, manifest: Callable[[bool], Manifest], purpose: str) -> tuple[int, str]:
+    def run(self, manifest: Callable[..., Manifest], purpose: str) -> tuple[int, str]:
         """Like `start`, for a pod whose container `learner` ends by itself. Returns its exit code and its output."""
         name, description = self._create_pod(manifest), f"the pod that {purpose}"
         self._wait_for(name, description, _has_begun, _PULL_SECONDS)
@@ -136,22 +134,23 @@ class ClusterSession:
             if (end := end_of(pod, names.LEARNER)) is not None:
                 if end.get("reason") == "OOMKilled":
                     raise ClusterFilesError(f"{description} needs more than the learner's limit of memory")
-                return end["exitCode"], self._log(name)
+                with self._connection() as (cluster, namespace):
+                    return end["exitCode"], cluster.log(namespace, name, names.LEARNER)
             if not is_active(pod):
                 break
             time.sleep(min(_POLL_SECONDS + waited / 30, 15))
         why = ": ".join(filter(None, _obstacle(pod))) if pod else "it was deleted"
         raise ClusterFilesError(f"{description} did not finish ({why})")
 
-    def _create_pod(self, manifest: Callable[[bool], Manifest]) -> str:
+    def _create_pod(self, manifest: Callable[..., Manifest]) -> str:
         try:
-            return self._create_temporary("Pod", manifest(True))
+            return self._create_temporary("Pod", manifest(sets_user_id=True))
         except ClusterFilesError as error:
             if re.search(r"serviceaccount \S+ not found|no PriorityClass", str(error)):
                 raise PlacementError(str(error)) from error
             if "security context constraint" not in str(error):
                 raise
-            return self._create_temporary("Pod", manifest(False))  # OpenShift assigns the user itself
+            return self._create_temporary("Pod", manifest(sets_user_id=False))  # OpenShift assigns the user itself
 
     def _wait_for(
         self,
@@ -164,7 +163,9 @@ class ClusterSession:
     ) -> None:
         """Return when the pod runs. If that takes long, say on standard error what it waits for."""
         begun, reported = time.monotonic(), ""
-        while not is_up(pod := self._existing_pod(name, description)):
+        while (pod := self.get("Pod", name)) is not None:
+            if is_up(pod):
+                return
             (reason, message), waited = _obstacle(pod), time.monotonic() - begun
             is_slow = waited > _QUIET_SECONDS
             if is_slow:
@@ -182,11 +183,7 @@ class ClusterSession:
                 reported = why
                 sys.stderr.write(f"gvm: waiting up to {seconds:g} s for {description} ({printable(why)})\n")
             time.sleep(4 * _POLL_SECONDS if is_slow else _POLL_SECONDS)
-
-    def _existing_pod(self, name: str, description: str) -> Manifest:
-        if (pod := self.get("Pod", name)) is None:
-            raise ClusterFilesError(f"{description} did not start (it was deleted)")
-        return pod
+        raise ClusterFilesError(f"{description} did not start (it was deleted)")
 
     def _claim_problem(self, pod: Manifest) -> tuple[str, str] | None:
         """Reason and message if one of the pod's claims gets no volume."""
@@ -207,10 +204,6 @@ class ClusterSession:
     def _events(self, manifest: Manifest) -> list[Manifest]:
         with self._connection() as (cluster, _):
             return list(cluster.events_of(manifest))
-
-    def _log(self, pod: str) -> str:
-        with self._connection() as (cluster, namespace):
-            return cluster.log(namespace, pod, names.LEARNER)
 
     def operator_defaults(self) -> Manifest | None:
         """A temporary job whose status names the operator's image. None if no operator answers.
@@ -300,5 +293,4 @@ def exit_on_transfer_errors() -> Iterator[None]:
         except FileExistsError as error:
             raise ValueError(str(error)) from error
         except ClusterFilesError as error:
-            typer.echo(f"gvm: {printable(str(error))}", err=True)
-            raise typer.Exit(1) from error
+            fail(str(error))

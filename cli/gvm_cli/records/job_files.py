@@ -37,8 +37,6 @@ from gvm_runs.directory import RunDirectory, replacing
 from gvm_runs.inputs import ModelOrigin, RunInputs
 from gvm_runs.models import RunModels
 
-__all__ = ["ClusterFilesError", "JobFiles", "NoSuchJobError"]
-
 
 class NoSuchJobError(ClusterFilesError):
     """The cluster has no job of this name, and no claim that one has left."""
@@ -164,10 +162,8 @@ class JobFiles:
         origin = f"checkpoints/final/{ModelOrigin.FILE}"
         self.download(copy.path, [copy.job.name, copy.metrics.name, RunInputs.FILE, origin])
         recorded = {line.iteration for line in copy.read_metrics().records}
-        if unrecorded := [
-            path.name for iteration, path in copy.find_checkpoints().items() if iteration not in recorded
-        ]:
-            self.download(copy.path, [f"checkpoints/{name}/loop.json" for name in unrecorded])
+        if unrecorded := [path for iteration, path in copy.find_checkpoints().items() if iteration not in recorded]:
+            self.download(copy.path, [f"checkpoints/{path.name}/loop.json" for path in unrecorded])
 
     def _transfer(
         self, action: str, paths: Sequence[str], destination: Path | None, on_read: OnRead = lambda _: None
@@ -237,9 +233,8 @@ class JobFiles:
     def _try_reader(self, job: GVMTrainingJob, images: Images, *, otherwise: str = "") -> str:
         """The name of a running reader. Empty if it cannot be placed, and `otherwise` says what is tried next."""
         pod = partial(reader_pod.manifest, job, images, owner=self.owner)
-        purpose = f"reads the volume of job {self.name}"
         try:
-            return self._session.start(lambda sets: pod(sets_user_id=sets), purpose, has_fallback=bool(otherwise))
+            return self._session.start(pod, f"reads the volume of job {self.name}", has_fallback=bool(otherwise))
         except PlacementError as error:
             if not otherwise:
                 raise

@@ -21,6 +21,7 @@ from gvm_api.load import InvalidJobError, one_line
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
+from gvm_cli.terminal import invalid_job
 from gvm_operator.children import manifests
 from gvm_runs.adjustments import is_adjustable
 from gvm_runs.continuation import route_through_export
@@ -91,9 +92,7 @@ def choose_to_resume(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Choi
     """
     if (path := find_run(base, job=job, is_named=is_named)) is None:
         fault = f"{base} has no run of job {job.metadata.name} with a checkpoint"
-        raise InvalidJobError(
-            [SpecProblem("--resume", fault, "name the run with --run-dir, or leave out --resume to start one")]
-        )
+        raise invalid_job("--resume", fault, "name the run with --run-dir, or leave out --resume to start one")
     return choose_to_continue(path, job=job)
 
 
@@ -105,9 +104,9 @@ def choose_to_continue(path: Path, *, job: GVMTrainingJob) -> Choice:
     """
     run, status = RunDirectory(path), read_status(path)
     if _job_name(path) != job.metadata.name:
-        raise InvalidJobError([SpecProblem("metadata.name", "cannot change while a run continues", "change it back")])
+        raise invalid_job("metadata.name", "cannot change while a run continues", "change it back")
     if not run.find_checkpoints() and (status.has_finished or run.final_model.exists()):
-        raise InvalidJobError([SpecProblem(str(path), "has no checkpoint left", "start a new run from its model")])
+        raise invalid_job(str(path), "has no checkpoint left", "start a new run from its model")
     return Choice(path=path, resumes=True, why=f", which {_outcome(status)}")
 
 
@@ -127,9 +126,7 @@ def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: i
         file = RunDirectory(_numbered_path(base, number)).job
         fault = "is not a job file" if file.exists() else "is missing"
         fix = "copy the run's own job file to this place to resume it, or start anew with gvm run FILE --new"
-        raise InvalidJobError(
-            [SpecProblem(str(file), f"{fault}, so it is unclear whether the run there can be resumed", fix)]
-        )
+        raise invalid_job(str(file), f"{fault}, so it is unclear whether the run there can be resumed", fix)
 
 
 def _holds_run(run_dir: Path) -> bool:
@@ -174,19 +171,15 @@ def lock(run_dir: Path) -> IO[str]:
         tempfile.TemporaryFile(dir=run_dir).close()  # the lock file may already exist
         file = RunDirectory(run_dir).lock.open("w")
     except OSError as error:
-        raise InvalidJobError(
-            [SpecProblem("--run-dir", f"{run_dir} cannot be written ({error.strerror})", "choose another directory")]
+        raise invalid_job(
+            "--run-dir", f"{run_dir} cannot be written ({error.strerror})", "choose another directory"
         ) from error
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
         file.close()
-        raise InvalidJobError(
-            [
-                SpecProblem(
-                    "--run-dir", f"{run_dir} is in use by another run", "wait for it, or choose another directory"
-                )
-            ]
+        raise invalid_job(
+            "--run-dir", f"{run_dir} is in use by another run", "wait for it, or choose another directory"
         ) from error
     return file
 
@@ -291,14 +284,8 @@ def write_job(run_dir: Path, job: GVMTrainingJob, *, to: Path | None = None) -> 
         path.parent.mkdir(exist_ok=True)
         replace_file(path, manifests.job_file(job))
     except OSError as error:
-        raise InvalidJobError(
-            [
-                SpecProblem(
-                    "--run-dir",
-                    f"{path} cannot be written ({error.strerror})",
-                    "fix this, or choose another directory",
-                )
-            ]
+        raise invalid_job(
+            "--run-dir", f"{path} cannot be written ({error.strerror})", "fix this, or choose another directory"
         ) from error
 
 
@@ -329,9 +316,7 @@ def read_status(run_dir: Path) -> JobStatus:
     try:
         return JobStatus.model_validate_json(path.read_bytes(), extra="ignore")
     except ValidationError as error:
-        raise InvalidJobError(
-            [SpecProblem(str(path), "is not a valid status file", "remove it, or choose another directory")]
-        ) from error
+        raise invalid_job(str(path), "is not a valid status file", "remove it, or choose another directory") from error
 
 
 def write_status(run_dir: Path, status: JobStatus) -> None:
@@ -342,8 +327,7 @@ def write_status(run_dir: Path, status: JobStatus) -> None:
 def write_targets(run_dir: Path, job: GVMTrainingJob, ports: Mapping[str, int]) -> None:
     """Write the addresses of the run's /metrics for Prometheus' file-based service discovery (file_sd).
 
-    Args:
-        ports: port by name of the process, e.g. rollout-0.
+    `ports` are by the name of the process, such as rollout-0.
     """
     job_labels = {"namespace": job.metadata.namespace, "job": job.metadata.name}
     groups = [

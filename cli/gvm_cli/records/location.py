@@ -84,7 +84,8 @@ def open_location(name: Path, namespace: str | None = None) -> Iterator[Location
         return
     if not _is_job_name(name):
         raise ValueError(f"{name}: is not the name of a job; give one from gvm status, or remove --namespace")
-    from gvm_cli.records.job_files import ClusterFilesError, JobFiles  # slow to load
+    from gvm_cli.records.cluster_session import ClusterFilesError  # slow to load
+    from gvm_cli.records.job_files import JobFiles  # slow to load
 
     is_found = namespace is not None
     with tempfile.TemporaryDirectory(prefix="gvm-job-") as folder:

@@ -12,6 +12,7 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.load import one_line, stored_job
+from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records.cluster_session import LIFE_SECONDS, ClusterFilesError, ClusterSession
 from gvm_operator.children import containers
@@ -52,7 +53,7 @@ def as_operator_would_run(job: GVMTrainingJob, session: ClusterSession) -> tuple
         answer = None  # with its own image, it needs neither the operator nor access to jobs
     for condition in answer["status"].get("conditions", ()) if answer else ():
         if condition["reason"] == INVALID_JOB_DEFAULTS and condition.get("message"):
-            raise ClusterFilesError(f"the operator's defaults are invalid: {condition['message'].partition(': ')[2]}")
+            raise ClusterFilesError(f"the operator's defaults are invalid ({condition['message']})")
     images = Images(allocator=job.spec.allocator.image) if job.spec.allocator.image else images_of(answer or {})
     if images is None:
         raise ClusterFilesError(
@@ -89,8 +90,7 @@ def fallbacks(
 
 
 def _with_allocator(job: GVMTrainingJob, **fields: object) -> GVMTrainingJob:
-    allocator = job.spec.allocator.model_copy(update=fields)
-    return job.model_copy(update={"spec": job.spec.model_copy(update={"allocator": allocator})})
+    return with_value(job, "spec.allocator", job.spec.allocator.model_copy(update=fields))
 
 
 def with_defaults_of(name: str, job: GVMTrainingJob, session: ClusterSession) -> GVMTrainingJob:

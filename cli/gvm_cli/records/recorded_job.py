@@ -5,13 +5,11 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-import typer
-
 from gvm_api.errors import SpecProblem
 from gvm_api.job_file.overrides import override_warnings, with_larger_micro_batch
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.terminal import printable, warn
+from gvm_cli.terminal import tell, warn
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import RunInputs
 
@@ -69,7 +67,7 @@ def working_directory(run: RunDirectory, spec: JobSpec) -> Path:
 def in_working_directory(run: RunDirectory, spec: JobSpec) -> Iterator[RunDirectory]:
     """Change to the run's `working_directory` for the block, which gets the run as it is seen from there."""
     if not (folder := working_directory(run, spec)).samefile(Path.cwd()):
-        typer.echo(printable(f"the job's relative paths begin in {folder}"), err=True)
+        tell(f"the job's relative paths begin in {folder}")
         run = RunDirectory(run.path.resolve())
     with contextlib.chdir(folder):
         yield run

@@ -4,9 +4,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from gvm_api.finite_json import read_object
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob
@@ -20,25 +18,6 @@ from gvm_runs.verdicts.early_stop import has_ended
 
 Read = Callable[[IterationRecord], float | None]
 """Reads one value of a record. None if it was not measured."""
-
-_PLAN_LISTS = ("prompt_ids", "pilot_sizes", "sample_sizes", "accept_rates", "grad_norms")
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class RecordedPlan:
-    """One iteration's plan. Every tuple has one entry per prompt."""
-
-    iteration: int
-    prompt_ids: tuple[str, ...]
-
-    sample_sizes: tuple[int, ...]
-    """n_i over all stages. 0 if a prompt was not worth a sample."""
-
-    accept_rates: tuple[float, ...]
-    """Estimates of p_i, NaN if there was none."""
-
-    grad_norms: tuple[float, ...]
-    """Estimates of G_i, NaN if there was none."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -150,19 +129,3 @@ def open_run(run_dir: Path) -> RunDirectory:
 def or_nan(value: float | None) -> float:
     """A number, or NaN if it was not measured."""
     return math.nan if value is None else float(value)
-
-
-def read_plan(path: Path) -> RecordedPlan | None:
-    """A recorded plan. None if it is missing or incomplete."""
-    plan = read_object(path.read_text(encoding="utf-8", errors="replace")) if path.is_file() else None
-    lists: list[Any] = [(plan or {}).get(key) for key in _PLAN_LISTS]
-    if not all(isinstance(values, list) and len(values) == len(lists[0]) for values in lists):
-        return None
-    prompt_ids, pilot, main, rates, norms = lists
-    return RecordedPlan(
-        iteration=int(path.stem),
-        prompt_ids=tuple(prompt_ids),
-        sample_sizes=tuple(a + b for a, b in zip(pilot, main, strict=True)),
-        accept_rates=tuple(map(or_nan, rates)),
-        grad_norms=tuple(map(or_nan, norms)),
-    )

@@ -34,11 +34,10 @@ def advice(run: Run) -> str:
     if not lines or spec.rollout.colocate:
         return ""
     now = Size(lines[-1].num_servers or 1, spec.learner.replicas, spec.learner.processes_per_node)
+    measured = sum(_stage_seconds(line, "total") for line in lines)
 
     def relative(size: Size) -> tuple[float, float, Size]:
-        time = sum(seconds_with(line, spec, now, size) for line in lines) / sum(
-            _stage_seconds(line, "total") for line in lines
-        )
+        time = sum(seconds_with(line, spec, now, size) for line in lines) / measured
         return time * _num_devices(spec, size) / _num_devices(spec, now), time, size
 
     cost, time, best = min(

@@ -59,15 +59,17 @@ def problem_table(run: Run) -> Table:
         ("verifier errors", share(total(lines, lambda line: line.num_errors), num_samples), "likewise"),
     ]
     worst: dict[str, float] = {}
-    for name, score in ((name, score) for line in run.lines for name, score in line.scores.items()):
-        worst[name] = max(worst.get(name, 0.0), score.unjudged_fraction)
+    for line in run.lines:
+        worst |= {name: max(worst.get(name, 0.0), score.unjudged_fraction) for name, score in line.scores.items()}
     for name, fraction in worst.items():
         if fraction:
             remark = "of an evaluation at most; they count as wrong, so its score may be too low"
             rows.append((f"not judged in {name}", percent(fraction), remark))
     for target, read in _RETRIES.items():
-        count = _sum_if_recorded(lines, read)
-        rows.append((f"requests repeated, {target}", "not recorded" if math.isnan(count) else f"{count:,.0f}", ""))
+        is_recorded = lines and all(read(line) is not None for line in lines)  # or the sum would be too small
+        rows.append(
+            (f"requests repeated, {target}", f"{total(lines, read):,.0f}" if is_recorded else "not recorded", "")
+        )
     dropped = max((line.num_prompts_dropped or 0 for line in lines), default=0)
     limit = run.job.spec.dataset.max_prompt_tokens
     rows.append(("prompts dropped", f"{dropped:,.0f}", f"longer than dataset.maxPromptTokens of {limit:,}"))
@@ -90,16 +92,11 @@ def _time_share(lines: Sequence[IterationRecord], read: Read) -> float:
     return sum(idle * seconds for idle, seconds in recorded) / seconds if seconds else math.nan
 
 
-def num_gpus(run: Run, role: str) -> int:
-    """GPUs that the job requests, for all pods of a role together. Shared GPUs count as the learner's."""
-    if role == "rollout" and run.job.spec.rollout.colocate:
-        return 0
-    spec = run.job.spec.rollout if role == "rollout" else run.job.spec.learner
-    return spec.replicas * spec.resources.num_gpus
-
-
 def _machines(run: Run, role: str) -> Table:
-    gpus, idle = num_gpus(run, role), _time_share(run.trained, _IDLE[role])
+    spec, idle = run.job.spec, _time_share(run.trained, _IDLE[role])
+    pods = spec.rollout if role == "rollout" else spec.learner
+    is_shared = role == "rollout" and spec.rollout.colocate  # such GPUs count as the learner's
+    gpus = 0 if is_shared else pods.replicas * pods.resources.num_gpus
     rows: Table = []
     if gpus:
         hours = gpus * or_nan(run.lines[-1].elapsed_seconds) / 3600
@@ -110,8 +107,3 @@ def _machines(run: Run, role: str) -> Table:
     if role == "rollout" and not math.isnan(unused := _time_share(run.trained, lambda line: line.unused_rollout)):
         rows.append(("unused, rollout", f"{unused:.0%}", "including weight syncs and stragglers"))
     return rows
-
-
-def _sum_if_recorded(lines: Sequence[IterationRecord], read: Read) -> float:
-    """NaN if any record lacks the value, because the sum would be too small."""
-    return total(lines, read) if lines and all(read(line) is not None for line in lines) else math.nan

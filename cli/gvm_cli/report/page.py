@@ -43,7 +43,12 @@ def render(
         "Samples": _samples(samples, arguments),
         "Rewards, sources and tools": [table(summary.source_table(run), kind="numbers"), plots(drawn["task"])],
         "Training health": [plots(drawn["health"], size="small")],
-        "Cost": _cost(run, drawn),
+        "Cost": [
+            table(cost.cost_table(run), has_header=False),
+            paragraph(prices.comparison(run)),
+            paragraph(balance.advice(run)),
+            plots([*drawn["cost"], *drawn["time"], *drawn["stages"]]),
+        ],
         "Failures": [table(cost.problem_table(run), has_header=False)],
         "Allocation": [collapsible("Which prompts were sampled", plots(drawn["allocation"]))],
         "How to reproduce": _reproduction(run),
@@ -120,15 +125,6 @@ def _before_and_after(compared: summary.Compared, arguments: str) -> list[str]:
     shown = [card for name, comparison in compared.items() for card in before_and_after_cards(name, comparison)]
     about = f"Held-out prompts, chosen regardless of their results. To see all: gvm samples {arguments} --eval"
     return [paragraph(about, kind="muted"), cards(shown)] if shown else []
-
-
-def _cost(run: Run, drawn: Plots) -> list[str]:
-    return [
-        table(cost.cost_table(run), has_header=False),
-        paragraph(prices.comparison(run)),
-        paragraph(balance.advice(run)),
-        plots([*drawn["cost"], *drawn["time"], *drawn["stages"]]),
-    ]
 
 
 def _samples(samples: Sequence[Row], arguments: str) -> list[str]:

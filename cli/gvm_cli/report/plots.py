@@ -7,8 +7,8 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from gvm_cli.drawing.charts import draw_level, draw_lines, draw_stack, in_short, scale_axes, whole_numbers
-from gvm_cli.drawing.plots import SERIES, Plot, add_legend, finish_plots, new_figure
+from gvm_cli.drawing.charts import draw_lines, draw_stack, in_short, scale_axes, whole_numbers
+from gvm_cli.drawing.plots import INK, SERIES, Plot, add_legend, finish_plots, new_figure
 from gvm_cli.records.run import Run
 from gvm_runs.display.charts import ACCURACY, CHARTS, HELD_OUT_REWARD, REWARDS
 from gvm_runs.display.curves import ChartData, Curve
@@ -60,7 +60,7 @@ def _draw(axes: Axes, chart: Chart, curves: Sequence[Curve]) -> None:
     else:
         draw_lines(axes, curves)
     if chart.reference:
-        draw_level(axes, 1, chart.reference)
+        axes.axhline(1, color=INK, linewidth=1, linestyle="--", label=chart.reference)
     is_named = any("*" in series.key for series in chart.series)
     if len(curves) > 1 or is_named or chart.is_stacked or chart.reference:
         add_legend(axes)

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 from gvm_api.finite_json import read_object
 from gvm_api.wording import counted
 from gvm_cli.drawing.html import Card
-from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query, Row
+from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Outcome, Query, Row
 from gvm_cli.records.samples import find, scores_of, texts_of
 from gvm_cli.terminal import printable
 from gvm_runs.directory import RunDirectory
@@ -17,7 +17,6 @@ from gvm_runs.figures.histogram import reward_histogram
 
 _NUM_SAMPLES, _NUM_PAIRS = 8, 4
 _MOST_CHARACTERS = 1500
-_OUTCOMES = ("accepted", "rejected", "scored", "timeout", "error")
 _VERDICTS = {"accepted": "good", "rejected": "bad"}
 
 
@@ -28,9 +27,9 @@ def newest_samples(run_dir: Path) -> tuple[list[Row], int]:
     if rows := [row for row in preview.get("samples") or [] if isinstance(row, dict)]:
         return [row | {"iteration": preview.get("iteration")} for row in rows], 0
     files = directory.find_samples()
-    for num_torn, (iteration, path) in enumerate(reversed(files.items())):
+    for num_torn, path in enumerate(reversed(files.values())):
         try:
-            return list(find(run_dir, {iteration: path}, Query(), (*COLUMNS, *OPTIONAL_COLUMNS))), num_torn
+            return list(find([path], Query(), (*COLUMNS, *OPTIONAL_COLUMNS))), num_torn
         except ValueError:  # incomplete after a kill; the previous one is used, and the caller reports it
             continue
     return [], len(files)
@@ -41,18 +40,15 @@ def newest_rewards(run_dir: Path, iteration: int) -> list[tuple[str, int]]:
     directory = RunDirectory(run_dir)
     if recorded := _read_preview(directory.latest_samples).get("reward_histogram"):
         return [(label, count) for label, count in recorded]
-    if not (path := directory.sample_file(iteration)).exists():
-        return []
     try:
-        return reward_histogram(row["reward"] for row in find(run_dir, {iteration: path}, Query(), ("reward",)))
-    except ValueError:  # incomplete after a kill
+        return reward_histogram(row["reward"] for row in find([directory.sample_file(iteration)], Query(), ("reward",)))
+    except ValueError:  # missing, or incomplete after a kill
         return []
 
 
 def pick_varied_samples(rows: Sequence[Row]) -> list[Row]:
     """A limited number of samples from many prompts: each kind of result in turn, hardest prompts first."""
-    by_outcome = {outcome: _one_per_prompt(rows, outcome) for outcome in _OUTCOMES}
-    present = [group for group in by_outcome.values() if group]
+    present = [group for outcome in get_args(Outcome) if (group := _one_per_prompt(rows, outcome))]
     chosen: list[Row] = []
     for place, group in enumerate(present):
         room = (_NUM_SAMPLES - len(chosen)) // (len(present) - place)
@@ -85,10 +81,7 @@ def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
         for iteration in (comparison.since, comparison.iteration)
     ]
     return [
-        replace(
-            sample_card(row),
-            heading=printable(f"{name} {row.get('prompt_id')}, {when}"),
-        )
+        replace(sample_card(row), heading=printable(f"{name} {row.get('prompt_id')}, {when}"))
         for pair in comparison.pairs[:_NUM_PAIRS]
         for row, when in zip(pair, whens, strict=True)
     ]

@@ -105,18 +105,8 @@ def _title(run: Run, name: str, metric: Metric) -> str:
 def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
     """Header and a row for each evaluation set and metric: before, after, best."""
     start = min((line.iteration for line in run.evaluated), default=0)
-    table: Table = [
-        (
-            "set",
-            f"after iteration {start:,}" if start else "after SFT" if run.lines[0].sft else "before",
-            "after",
-            "change",
-            "best",
-            "at iteration",
-            "prompts",
-            "samples each",
-        )
-    ]
+    begin = f"after iteration {start:,}" if start else "after SFT" if run.lines[0].sft else "before"
+    table: Table = [("set", begin, "after", "change", "best", "at iteration", "prompts", "samples each")]
     for name, metric in _measured_metrics(run, run.evaluation_sets):
         scored, change = run.curve(name, metric), _change(compared.get(name), metric, with_verdict=False)
         (since, first, _), (_, last, _) = scored[0], scored[-1]
@@ -154,8 +144,8 @@ def _change(compared: BeforeAndAfter | None, metric: Metric, *, with_verdict: bo
     return f"{text}, {change.verdict}" if with_verdict else text
 
 
-def _result(score: EvaluationScore | None, metric: Metric) -> str:
-    if score is None or (value := score.value(metric)) is None:
+def _result(score: EvaluationScore, metric: Metric) -> str:
+    if (value := score.value(metric)) is None:
         return "–"
     form, estimate = FORMATS[metric], score_estimate(score, metric)
     return form.value(value) + (f" ({form.interval(estimate.low, estimate.high)})" if estimate else "")

@@ -27,15 +27,9 @@ from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import SAME_COMMAND, LocalRun, RunFailedError
 from gvm_cli.run.page_address import recall_address, remember_address
 from gvm_cli.run.results import closing_rows, closing_table, resume_command
-from gvm_cli.run.resuming import (
-    check_goes_on,
-    check_same_inputs,
-    recorded_prompts,
-    schedule_warnings,
-    without_known_rates,
-)
+from gvm_cli.run.resuming import check_goes_on, check_same_inputs, recorded_prompts, schedule_warnings
 from gvm_cli.run.signals import end_on_signals
-from gvm_cli.terminal import exit_on_problems, new_console, printable, warn
+from gvm_cli.terminal import exit_on_problems, fail, invalid_job, new_console, warn
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_runs.adjustments import asking_for, is_adjustable, limit_warnings
 from gvm_runs.continuation import length_obstacle
@@ -81,7 +75,7 @@ def run(
     Example: gvm run arithmetic.yaml --resume --set algorithm.maxIterations=40
     """
     if new and resume:
-        raise InvalidJobError([SpecProblem("--resume", "cannot be combined with --new", "remove one of them")])
+        raise invalid_job("--resume", "cannot be combined with --new", "remove one of them")
 
     def choose(job: GVMTrainingJob) -> local_runs.Choice:
         base = run_dir or Path("runs") / job.metadata.name
@@ -98,17 +92,7 @@ def run(
         if not (chosen.resumes and RunDirectory(chosen.path).find_checkpoints()):
             raise
         job, warnings = read_here(file, overrides, may_have_run=True, started=local_runs.job_to_resume(chosen.path))
-    run_job(
-        job,
-        chosen,
-        warnings,
-        is_asked_to_resume=resume,
-        is_new=new,
-        is_repeatable=not new,
-        static=static,
-        quiet=quiet,
-        as_json=as_json,
-    )
+    run_job(job, chosen, warnings, is_asked_to_resume=resume, is_new=new, static=static, quiet=quiet, as_json=as_json)
 
 
 def run_job(
@@ -126,7 +110,7 @@ def run_job(
 ) -> None:
     """Check the job, and run it in the chosen directory. `warnings` are those about its file.
 
-    `is_new` is `--new`. `is_repeatable` is False if the same command would not continue the run after an interruption.
+    `is_new` is `--new`. `is_repeatable` is False if the same command would go back again after an interruption.
     `is_recorded_job` says that the job comes from the run's record, as for `gvm resume`, and not from a file.
     """
     if not chosen.resumes:
@@ -144,17 +128,13 @@ def run_job(
             )
     files = RunDirectory(chosen.path)
     pins = pins_of_run(files) or NEW_RUN
-    checked = without_known_rates(job) if files.find_checkpoints() else job
+    resumes = bool(files.find_checkpoints())
+    # A checkpoint has the known rates, and their source may be gone.
+    checked = with_value(job, "spec.allocation.knownRates", None) if resumes else job
     with exit_on_problems():
         prompts = recorded_prompts(job, files)
-    remarks = check_job(
-        checked,
-        runs_here=True,
-        static=static,
-        resumes=bool(files.find_checkpoints()),
-        resumed_run=files.path if prompts else None,
-        pins=pins,
-    )
+    resumed_run = files.path if prompts else None
+    remarks = check_job(checked, runs_here=True, static=static, resumes=resumes, resumed_run=resumed_run, pins=pins)
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:
         mirror_guard.check_not_shared(job, beside=chosen.path)
@@ -172,7 +152,7 @@ def run_job(
             job = asking_for(job, (change.field for change in differences(before, job.spec)))
             warnings += [*_check_length(job, files), *limit_warnings(job.spec, before)]
         warn([*warnings, *remarks])
-        again = SAME_COMMAND if is_repeatable else plain_resume(files)
+        again = SAME_COMMAND if is_repeatable and not is_new else plain_resume(files)
         with recording_request(job, files):
             _execute(job, chosen, again=again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
 
@@ -240,11 +220,9 @@ def _execute(
             status = local.execute()
             display.show(status, None)
     except RunFailedError as error:
-        typer.echo(f"gvm: {printable(str(error))}", err=True)
-        raise typer.Exit(1) from error
-    except KeyboardInterrupt as error:
-        typer.echo(f"gvm: {local.interrupted_message()}", err=True)
-        raise typer.Exit(130) from error
+        fail(str(error))
+    except KeyboardInterrupt:
+        fail(local.interrupted_message(), 130)
     except SystemExit:  # from SIGTERM or SIGHUP
         with contextlib.suppress(OSError):  # the terminal may be gone
             typer.echo(f"gvm: {local.interrupted_message()}", err=True)
@@ -266,8 +244,7 @@ def _execute(
     if command := resume_command(files, job.spec, lines):  # the table would break it into several lines
         console.print(f"to continue at another learning rate:\n  {command}", soft_wrap=True)
     if lack := RunModels(files, job.spec).lack_of_good_model:
-        typer.echo(f"gvm: {printable(lack)}", err=True)
-        raise typer.Exit(1)
+        fail(lack)
 
 
 def _write_report(run_dir: Path) -> str:

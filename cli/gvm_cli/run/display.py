@@ -8,7 +8,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedColumn
+from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
@@ -61,7 +61,6 @@ class Display:
     _version: str | None = None
     """Version of metrics.jsonl when it was last read."""
     _bar: Progress | None = None
-    _task: TaskID | None = None
     _message: str = ""
     _waiting: Waiting | None = None
     _printed_at: float = field(init=False)
@@ -76,22 +75,18 @@ class Display:
         self._seen = len(self._read_lines())
         if self.spec is not None and not self.quiet:
             self._print(_loading_message(self.spec))
-        if self._is_interactive and not self.as_json and not self.quiet:
+        is_interactive = self.console.is_terminal and not self.console.is_dumb_terminal  # lines can be redrawn
+        if is_interactive and not self.as_json and not self.quiet:
             where = TextColumn("{task.description}", style="bold", markup=False)
             columns = (where, BarColumn(_BAR_COLUMNS), TextColumn("{task.fields[facts]}", markup=False))
             self._bar = Progress(*columns, TimeElapsedColumn(), console=self.console, transient=True)
-            self._task = self._bar.add_task("starting", total=1.0, facts="")
+            self._bar.add_task("starting", total=1.0, facts="")
             self._bar.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._bar is not None:
             self._bar.stop()
-
-    @property
-    def _is_interactive(self) -> bool:
-        """Whether lines can be redrawn. Dumb terminals are treated like files."""
-        return self.console.is_terminal and not self.console.is_dumb_terminal
 
     def _without_printed(self, message: str) -> str:
         rest = f"; {message}; "
@@ -112,14 +107,13 @@ class Display:
         if progress is not None:
             self._show_waiting(progress.waiting)
         where = self._describe_position(status, progress)
-        if self._bar is not None and self._task is not None:
+        if self._bar is not None:
             done = progress.iteration / progress.max_iterations if progress and progress.max_iterations else 0.0
             if progress and progress.sft and not self._seen:
                 done = progress.sft.step / progress.sft.max_steps
             room = self.console.width - len(where) - _BAR_COLUMNS - len("   0:00:00")
-            self._bar.update(
-                self._task, completed=done, description=where, facts=_join_within_width(room, self._facts(progress))
-            )
+            facts = _join_within_width(room, self._facts(progress))
+            self._bar.update(self._bar.task_ids[0], completed=done, description=where, facts=facts)
         elif not self.quiet and self.clock() - self._printed_at >= _REMINDER_SECONDS:
             elapsed = f"({duration(self.clock() - self._began_at)} elapsed)" if status.phase == "Starting" else ""
             self._print(_join_within_width(_LOG_COLUMNS, [where, elapsed, *self._facts(progress)]))
@@ -197,19 +191,14 @@ class Display:
         """The figures next to the progress bar, the most important first."""
         if progress is None or not progress.max_iterations:
             return []
-        reward = progress.eval_reward
+        reward, wait = progress.eval_reward, progress.waiting
         return [
-            self._wait(progress.waiting),
+            printable(f"waiting for {wait.target} ({self.unix_clock() - wait.since:.0f} s)") if wait else "",
             self._time_left(progress),
             "" if progress.accuracy is None else f"accuracy {progress.accuracy:.3f}",
             f"eval reward {reward.text}" if reward and reward.mean != progress.accuracy else "",
             "" if progress.samples_per_second is None else f"samples/s {compact(progress.samples_per_second)}",
         ]
-
-    def _wait(self, waiting: Waiting | None) -> str:
-        if waiting is None:
-            return ""
-        return printable(f"waiting for {waiting.target} ({self.unix_clock() - waiting.since:.0f} s)")
 
     def _time_left(self, progress: LearnerProgress) -> str:
         if self.spec is None or progress.phase != "Running":

@@ -37,8 +37,7 @@ def deleting_later(job: GVMTrainingJob) -> Rewind:
 def after_asking(rewind: Rewind, spec: JobSpec, sizes: Mapping[str, int], free_bytes: int) -> Rewind:
     """Say where the later iterations go, and if the volume may fill up. At a terminal, offer to delete checkpoints.
 
-    Args:
-        sizes: by path in the run directory, the bytes of each file in checkpoints/ and abandoned/.
+    `sizes` has the bytes of each file in checkpoints/ and abandoned/, by its path in the run directory.
     """
     typer.echo(f"the iterations after {rewind.iteration} will be moved to abandoned/{rewind.id} in the run", err=True)
     warn(space_warnings(rewind, spec, sizes, free_bytes))

@@ -4,7 +4,8 @@ from gvm_api import env
 from gvm_api.errors import SpecProblem
 from gvm_api.load import stored_job, with_overrides
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.records.job_files import ClusterFilesError, JobFiles
+from gvm_cli.records.cluster_session import ClusterFilesError
+from gvm_cli.records.job_files import JobFiles
 from gvm_cli.run.going_back import after_asking
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import warn

@@ -2,9 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError
 from gvm_checks.local_gpus import VARIABLE, detect_gpus
+from gvm_cli.terminal import invalid_job
 
 
 def visible_gpus() -> list[str]:
@@ -25,17 +24,12 @@ def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]
     """
     if not gpus:
         return {}
-    num_wanted = sum(wanted.values())
-    if num_wanted > len(gpus):
+    if (num_wanted := sum(wanted.values())) > len(gpus):
         available = "is 1" if len(gpus) == 1 else f"are {len(gpus)}"
-        raise InvalidJobError(
-            [
-                SpecProblem(
-                    "spec.rollout.resources, spec.learner.resources",
-                    f"the job needs {num_wanted} GPUs, but there {available} ({VARIABLE} counts)",
-                    "lower rollout.replicas or the limits of nvidia.com/gpu",
-                )
-            ]
+        raise invalid_job(
+            "spec.rollout.resources, spec.learner.resources",
+            f"the job needs {num_wanted} GPUs, but there {available} ({VARIABLE} counts)",
+            "lower rollout.replicas or the limits of nvidia.com/gpu",
         )
     free = iter(gpus)
     return {name: ",".join(next(free) for _ in range(number)) for name, number in wanted.items()}
@@ -52,14 +46,6 @@ def in_common(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> 
         # {"rollout-0": "0", "rollout-1": "1", "learner-0": "0,1"}
     """
     if not gpus:
-        raise InvalidJobError(
-            [
-                SpecProblem(
-                    "spec.rollout.colocate",
-                    "this machine has no GPUs to share",
-                    "remove it",
-                )
-            ]
-        )
+        raise invalid_job("spec.rollout.colocate", "this machine has no GPUs to share", "remove it")
     shared = share_gpus(servers, gpus)
     return {**shared, learner: ",".join(shared.values())}

@@ -5,14 +5,13 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import env, names
-from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks import local_gpus
 from gvm_cli.records import local_runs
 from gvm_cli.run import gpus, processes
 from gvm_cli.run.page_address import PageAddress
 from gvm_cli.run.ports import Reservation
+from gvm_cli.terminal import invalid_job
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
 from gvm_runs.directory import RunDirectory
@@ -78,13 +77,7 @@ class Layout:
             elif "valueFrom" not in entry:
                 variables[key] = address.get(key) or processes.expand([entry.get("value", "")], variables)[0]
             elif key not in os.environ:
-                raise InvalidJobError(
-                    [
-                        SpecProblem(
-                            f"spec.{role}.env",
-                            f"the value of {key} is in the cluster",
-                            f"export {key} before `gvm run`",
-                        )
-                    ]
+                raise invalid_job(
+                    f"spec.{role}.env", f"the value of {key} is in the cluster", f"export {key} before `gvm run`"
                 )
         return variables

@@ -1,25 +1,21 @@
 """Runs a job's processes on this machine, as Deployments and a Job would in a cluster.
 
-Starts the processes of a `Layout`, and owns restarts, deadlines and the status.
+Starts the processes of a `Layout`, and owns their restarts and deadlines. A `StatusFile` records what happens.
 """
 
 import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from gvm_api import env, names
-from gvm_api.errors import SpecProblem
-from gvm_api.finding import with_warning
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import JobStatus, RoleStatus
+from gvm_api.status import JobStatus
 from gvm_api.wording import counted
 from gvm_cli.records import local_runs
 from gvm_cli.run import ports, processes, temporary
@@ -28,15 +24,13 @@ from gvm_cli.run.learner_reports import LearnerReports
 from gvm_cli.run.page_address import PageAddress, take_address
 from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
+from gvm_cli.run.status_file import StatusFile
+from gvm_cli.terminal import invalid_job
 from gvm_host.temporary import TemporaryFolder
-from gvm_operator.decision.observed import saved_report_in, stamp
+from gvm_operator.decision.observed import saved_report_in
 from gvm_operator.decision.reports import with_saved_figures
 from gvm_runs.directory import RunDirectory
-from gvm_runs.figures.summary import unchanged_message
-from gvm_runs.models import RunModels
 from gvm_runs.rewind import due_rewind
-from gvm_runs.verdicts.early_stop import recorded_stop_message
-from gvm_runs.verdicts.judgement import findings
 
 SAME_COMMAND = "the same command"
 _POLL_SECONDS = 0.5
@@ -56,11 +50,7 @@ class RunFailedError(RuntimeError):
 class LocalRun:
     """One run of one job on this machine.
 
-    `on_poll` is called about twice a second with the status and the learner's progress.
-
-    Raises:
-        InvalidJobError: a variable refers to a value in the cluster and is not set in the environment, or the machine
-            has fewer GPUs than the job requests.
+    `on_poll` is called about twice a second with the status and the learner's progress. Raises like `Layout`.
     """
 
     job: GVMTrainingJob
@@ -88,8 +78,7 @@ class LocalRun:
     _restarts_before: int = 0
     """Restarts of earlier runs in this directory. Each resumed run has a new back-off limit."""
     _gang_awaited: float = 0.0
-    _is_written: bool = True
-    _status: JobStatus = field(default_factory=JobStatus)
+    _status: StatusFile = field(init=False)
     _restarts: dict[str, Restarts] = field(init=False)
     """Restarts of the servers, by name."""
     _gang: Restarts = field(init=False)
@@ -101,6 +90,7 @@ class LocalRun:
 
     def __post_init__(self) -> None:
         self.started, self._files = self.clock(), RunDirectory(self.run_dir)
+        self._status = StatusFile(self.run_dir, self.job.spec)
         self.address = take_address(self.former_address, self._reservation)
         self._layout = Layout(self.job, self.run_dir, self.address, self._reservation)
         self._reports = LearnerReports(self.job, self._files, self._layout.site.allocator_url, self.address.token)
@@ -114,17 +104,12 @@ class LocalRun:
 
     def interrupted_message(self) -> str:
         """What to do about a run that was interrupted."""
-        return f"interrupted; run {self.again} to {self._resumption()}"
-
-    def _resumption(self) -> str:
         rewind = due_rewind(self.job, self._files)
-        return self._files.resumption() if rewind is None else f"go back to iteration {rewind.iteration}"
+        resumption = self._files.resumption() if rewind is None else f"go back to iteration {rewind.iteration}"
+        return f"interrupted; run {self.again} to {resumption}"
 
     def execute(self) -> JobStatus:
-        """Run the job to its end.
-
-        Returns:
-            The final status, phase Succeeded.
+        """Run the job to its end, and return its final status.
 
         Raises:
             RunFailedError: the learner failed more often than backoffLimit allows, or a deadline passed.
@@ -136,15 +121,8 @@ class LocalRun:
         serving = {name: self._layout.ports[name] for name in (*self._restarts, f"{names.LEARNER}-0")}
         local_runs.write_targets(self.run_dir, self.job, serving)
         before, recorded_job = local_runs.read_status(self.run_dir), self._files.job.read_bytes()
-        self._restarts_before, self._status = before.restarts, before  # its figures are kept until there are new ones
-        self._update_status(
-            phase="Starting",
-            start_time=before.start_time or _now(),
-            completion_time=None,
-            conditions=(),
-            progress=before.progress.updated(max_iterations=self.job.spec.algorithm.max_iterations),
-            message=warning,
-        )
+        self._restarts_before = before.restarts
+        self._status.begin(before, warning)
         try:
             Path(self._layout.site.termination_log).unlink(missing_ok=True)
             self._make_temporary_folder()
@@ -157,17 +135,12 @@ class LocalRun:
             while not self._learner_is_done():
                 self._poll()
             self._set_progress(self._reports.latest())
-            lines = self._files.read_metrics().records
-            message = unchanged_message(lines) or recorded_stop_message(self.job.spec, lines)
-            message = with_warning(message, findings(self.job.spec, lines))
-            ended = self._status.model_copy(update={"phase": "Succeeded", "message": message})
-            ended = RunModels(self._files, self.job.spec).described_in(ended)
-            self._update_status(**dict(ended) | {"completion_time": _now()})
+            self._status.succeed()
         except (RunFailedError, InvalidJobError) as error:
-            self._update_status(phase="Failed", completion_time=_now(), message=str(error).splitlines()[0])
+            self._status.fail(str(error).splitlines()[0])
             is_refused = isinstance(error, InvalidJobError) and self._files.job.read_bytes() == recorded_job
             if is_refused and (before.has_finished or self._files.pending_job.exists()):  # it is as it was
-                self._update_status(**dict(before))
+                self._status.update(**dict(before))
             raise
         except KeyboardInterrupt, SystemExit, BrokenPipeError:  # the last if the reader of our output has ended
             self.is_stopping = True
@@ -175,45 +148,47 @@ class LocalRun:
             raise
         except OSError as error:  # from our own files, mostly because of a full disk
             message = f"{self.run_dir}: cannot be written ({error}); fix this, then run {self.again}"
-            self._update_status(phase="Failed", completion_time=_now(), message=message)
+            self._status.fail(message)
             raise RunFailedError(message, "volume") from error
         finally:
             self.is_stopping = True
             self._stop_all()
             self._files.next_job.unlink(missing_ok=True)
             self.is_stopping = False
-        return self._status
+        return self._status.current
 
     def _suspend(self) -> None:
         """Give the learner time to save the last finished iteration, and record where the run will resume."""
-        was_training = self._status.phase == "Running" and self._files.metrics.exists()  # a trial has no records
-        self._update_status(phase="Suspended", message=self.interrupted_message())
+        was_training = (
+            self._status.current.phase == "Running" and self._files.metrics.exists()
+        )  # a trial has no records
+        self._status.update(phase="Suspended", message=self.interrupted_message())
         if was_training:
             waiting = f"saving a checkpoint; another Ctrl-C skips that, and the run would {self._files.resumption()}"
-            self._show(self._status.model_copy(update={"message": waiting}))
+            self._show(waiting)
             seconds = stop_seconds(self.job.spec.learner)
             processes.stop(self._learners(), grace_seconds=seconds, is_hurried=lambda: self.is_hurried)
-            self._update_status(message=self.interrupted_message())
+            self._status.update(message=self.interrupted_message())
             if (saved := saved_report_in(self._termination_message())) is not None:
-                self._update_status(progress=with_saved_figures(self._status, saved).progress)
-            self._show(self._status.model_copy(update={"message": ""}))  # an iteration may have ended meanwhile
+                self._status.update(progress=with_saved_figures(self._status.current, saved).progress)
+            self._show("")  # an iteration may have ended meanwhile
 
-    def _show(self, status: JobStatus) -> None:
+    def _show(self, message: str) -> None:
         with contextlib.suppress(OSError):  # the terminal or the reader of our output may be gone
-            self.on_poll(status, None)
+            self.on_poll(self._status.current.model_copy(update={"message": message}), None)
 
     def _learners(self) -> list[Process]:
         return [process for name, process in self.running.items() if name.startswith(names.LEARNER)]
 
     def _clear_up(self) -> str:
-        """Clean up after killed runs. Log a warning if that is not possible."""
-        warning = ""
+        """Clean up after killed runs. Returns a warning if that is not possible."""
         try:
             processes.end_recorded(self._files.processes)
         except ValueError as error:
-            warning = str(error)
-        temporary.delete_abandoned()
-        return warning
+            return str(error)
+        finally:
+            temporary.delete_abandoned()
+        return ""
 
     def _make_temporary_folder(self) -> None:
         try:
@@ -222,11 +197,7 @@ class LocalRun:
             raise RunFailedError(f"TMPDIR: cannot create a directory there ({error}); choose another place") from error
 
     def _check_port(self, name: str) -> None:
-        """Fail if the process's port is taken, because other processes already know the address.
-
-        Raises:
-            RunFailedError: a port of this process is in use.
-        """
+        """Raise RunFailedError if one of the process's ports is taken, because others already know the address."""
         port_names = [name, "weights", "rendezvous"] if name == f"{names.LEARNER}-0" else [name]
         for port in (self._layout.ports[key] for key in port_names):
             if not ports.is_free(port):
@@ -259,13 +230,11 @@ class LocalRun:
             if self._gang.is_due:
                 self._start_gang_again()
             return False
-        codes = {name: p.exit_code for name, p in self.running.items() if name.startswith(names.LEARNER)}
-        failed = [name for name, code in codes.items() if code not in (None, 0)]
-        if failed:
-            process = self.running[failed[0]]
-            self._end_gang(process, process.end_in_words(self._failure_message()))
+        ended = [process for process in self._learners() if process.exit_code is not None]
+        if failed := next((process for process in ended if process.exit_code), None):
+            self._end_gang(failed, failed.end_in_words(self._failure_message()))
             return False
-        return all(code == 0 for code in codes.values())
+        return len(ended) == len(self._learners())
 
     def _end_silent_gang(self, progress: Progress | None) -> None:
         seconds = self.job.spec.run_policy.restart_after_silence_seconds
@@ -276,16 +245,16 @@ class LocalRun:
 
     def _end_gang(self, process: Process, reason: str) -> None:
         """One failure ends the whole gang, which starts again after a pause."""
-        if self._status.restarts - self._restarts_before >= self.job.spec.run_policy.backoff_limit:
-            restarts = f" (restarts: {self._status.restarts})" if self.most_restarts else ""
+        if self._status.current.restarts - self._restarts_before >= self.job.spec.run_policy.backoff_limit:
+            restarts = f" (restarts: {self._status.current.restarts})" if self.most_restarts else ""
             raise RunFailedError(f"{reason}{restarts}\n{process.last_lines()}")
         processes.stop(self._learners())
         self._free_receivers()
         self._await_gang()
         self._gang.note_end()
         message = f"{reason}; the learner restarts from its last checkpoint"
-        self._update_status(phase="Starting", restarts=self._status.restarts + 1, message=message)
-        self.on_poll(self._status, None)  # now, because the next poll may report a server that ended as well
+        self._status.update(phase="Starting", restarts=self._status.current.restarts + 1, message=message)
+        self.on_poll(self._status.current, None)  # now, because the next poll may report a server that ended as well
 
     def _free_receivers(self) -> None:
         """Restart servers that may wait for the rest of the weights forever, as NCCL does if the sender has died."""
@@ -301,11 +270,11 @@ class LocalRun:
         try:
             self._check_port(f"{names.LEARNER}-0")
         except RunFailedError as error:
-            self._update_status(message=f"{error}; restarting in {self._gang.note_end():.0f} s")
+            self._status.update(message=f"{error}; restarting in {self._gang.note_end():.0f} s")
             return
         Path(self._layout.site.termination_log).unlink(missing_ok=True)  # the next gang writes its own message
-        for name in [name for name in self.running if name.startswith(names.LEARNER)]:
-            self._start(name)
+        for process in self._learners():
+            self._start(process.name)
         self._gang.note_start()
 
     def _termination_message(self) -> str:
@@ -316,7 +285,7 @@ class LocalRun:
         """The learner's message about its end. Raises an error if a restart cannot help."""
         message = self._termination_message()
         if message.startswith(env.INVALID_INPUT):
-            raise InvalidJobError([SpecProblem("", message.removeprefix(env.INVALID_INPUT))])
+            raise invalid_job("", message.removeprefix(env.INVALID_INPUT))
         if message.startswith(env.STORAGE_UNUSABLE):
             raise RunFailedError(message.removeprefix(env.STORAGE_UNUSABLE), "volume")
         return "" if message.startswith(env.STOPPED) else message
@@ -331,7 +300,7 @@ class LocalRun:
         if self.on_page is not None and self._reports.has_answered:
             self.on_page()
             self.on_page = None
-        self.on_poll(self._status, progress)
+        self.on_poll(self._status.current, progress)
         self._end_silent_gang(progress)
 
     def _restart_servers(self) -> None:
@@ -356,7 +325,7 @@ class LocalRun:
         if pause is None:
             after = f" (after {counted(self.most_restarts, 'restart')})" if self.most_restarts else ""
             raise RunFailedError(f"{reason}{after}\n{self.running[name].last_lines()}", name)
-        self._update_status(message=f"{reason}; restarting in {pause:.0f} s")
+        self._status.update(message=f"{reason}; restarting in {pause:.0f} s")
 
     def _check_deadlines(self) -> None:
         policy, now = self.job.spec.run_policy, self.clock()
@@ -365,36 +334,17 @@ class LocalRun:
                 f"the job ran longer than runPolicy.activeDeadlineSeconds ({policy.active_deadline_seconds})",
                 "deadline",
             )
-        if self._status.phase == "Starting" and now - self._gang_awaited > policy.startup_deadline_seconds:
+        if self._status.current.phase == "Starting" and now - self._gang_awaited > policy.startup_deadline_seconds:
             raise RunFailedError(
                 "the job did not start training within runPolicy.startupDeadlineSeconds "
                 f"({policy.startup_deadline_seconds}); see {self._files.logs}"
             )
 
     def _set_progress(self, progress: Progress | None) -> None:
-        roles = []
-        for role in names.ROLES:
-            of_role = [p for name, p in self.running.items() if name.startswith(role)]
-            alive = sum(p.exit_code is None for p in of_role)
-            failed = sum(p.exit_code not in (None, 0) for p in of_role)
-            roles.append(RoleStatus.of(role, desired=len(of_role), ready=alive, failed=failed))
-        changes: dict[str, Any] = {"roles": tuple(roles), "replicas": roles[0].ready}
-        if progress is not None:
-            if self._reports.note_startup_stage(progress):
-                self._gang_awaited = self.clock()
-            changes |= self._reports.status_changes(progress, self._status)
-        self._update_status(**changes)
-
-    def _update_status(self, **changes: Any) -> None:
-        status = self._status.model_copy(update=changes)
-        if status == self._status and self._is_written:
-            return
-        self._status = status
-        try:
-            local_runs.write_status(self.run_dir, status)
-            self._is_written = True
-        except OSError:  # a full disk only ends the run if the learner needs it
-            self._is_written = False
+        if progress is not None and self._reports.note_startup_stage(progress):
+            self._gang_awaited = self.clock()
+        changes = {} if progress is None else self._reports.status_changes(progress, self._status.current)
+        self._status.count(self.running, **changes)
 
     def _read_memory(self) -> None:
         if time.monotonic() - self._memory_read_at < _MEMORY_EVERY_SECONDS:
@@ -410,7 +360,7 @@ class LocalRun:
         with contextlib.ExitStack() as stack:
             stack.callback(self._reservation.release)
             stack.callback(self._reports.close)
-            stack.callback(self._set_stopped, *names.ROLES)
+            stack.callback(self._status.note_stopped, *names.ROLES)
             for path in (self._files.processes, self._files.targets):
                 stack.callback(_remove, path)
             if self._temporary is not None:
@@ -419,19 +369,10 @@ class LocalRun:
             others = [p for p in self.running.values() if p not in learners]
             stop = partial(processes.stop, is_hurried=lambda: self.is_hurried)
             stack.callback(stop, others)
-            stack.callback(self._set_stopped, names.LEARNER)  # while the allocator can still tell an open page
+            stack.callback(self._status.note_stopped, names.LEARNER)  # while the allocator can still tell an open page
             stop(learners)  # first, so that the learner does not notice that its servers are gone
-
-    def _set_stopped(self, *stopped: str) -> None:
-        roles = {role: self._status.role(role) for role in names.ROLES}
-        roles |= {role: RoleStatus.of(role, desired=0, ready=0, failed=roles[role].failed) for role in stopped}
-        self._update_status(roles=tuple(roles.values()), replicas=roles[names.ROLLOUT].ready)
 
 
 def _remove(path: Path) -> None:
     with contextlib.suppress(OSError):  # e.g. a file system that became read-only, and ended the run
         path.unlink(missing_ok=True)
-
-
-def _now() -> str:
-    return stamp(datetime.now(UTC))

@@ -9,6 +9,7 @@ from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_cli.run.processes import expand
+from gvm_cli.terminal import invalid_job
 from gvm_runs.directory import RunDirectory
 
 _FIELD, _FIX = "spec.storage.mirror.url", "give the new run its own url"
@@ -22,7 +23,7 @@ def check_not_shared(job: GVMTrainingJob, *, beside: Path) -> None:
         other = _mirror_of(RunDirectory(earlier))
         if other and (other.url.rstrip("/"), other.endpoint) == (mirror.url.rstrip("/"), mirror.endpoint):
             fault = f"{mirror.url!r} holds the run in {earlier}, which a new run would continue"
-            raise InvalidJobError([SpecProblem(_FIELD, fault, _FIX)])
+            raise invalid_job(_FIELD, fault, _FIX)
 
 
 def _mirror_of(run: RunDirectory) -> MirrorSpec | None:
@@ -46,7 +47,7 @@ def check_has_no_run(job: GVMTrainingJob) -> None:
         checkpoints = layout.complete_checkpoints(asyncio.run(bucket.open_bucket(mirror).sizes()))
     except bucket.MirrorError as error:
         fault = f"{error.cause}, so --new cannot tell whether it holds a run"
-        raise InvalidJobError([SpecProblem(_FIELD, fault, "check the url and the credentials")]) from None
+        raise invalid_job(_FIELD, fault, "check the url and the credentials") from None
     except ValueError as error:
         raise InvalidJobError([SpecProblem.of(error)]) from None
     finally:
@@ -54,4 +55,4 @@ def check_has_no_run(job: GVMTrainingJob) -> None:
         os.environ.update(own)
     if checkpoints:
         fault = f"{mirror.url!r} holds a run with a checkpoint of iteration {checkpoints[-1]}"
-        raise InvalidJobError([SpecProblem(_FIELD, fault, f"{_FIX}, or leave out --new to continue that one")])
+        raise invalid_job(_FIELD, fault, f"{_FIX}, or leave out --new to continue that one")

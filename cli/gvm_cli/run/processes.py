@@ -84,9 +84,9 @@ class Process:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.popen.pid, number)
 
-    def last_lines(self, num_lines: int = 20) -> str:
+    def last_lines(self) -> str:
         """The end of its log."""
-        return "\n".join(self._log_tail(0).splitlines()[-num_lines:])
+        return "\n".join(self._log_tail(0).splitlines()[-20:])
 
     def end_in_words(self, cause: str = "") -> str:
         """One line that says how and why the process ended, and where its log is.
@@ -181,27 +181,19 @@ def _kill(members: Iterable[psutil.Process]) -> None:
     """
     left = [member for member in members if is_running(member)]
     trackers = [member for member in left if _is_resource_tracker(member)]
-    for member in left:
-        if member not in trackers:
+    for killed, awaited in ((set(left) - set(trackers), left), (set(trackers), trackers)):
+        for member in killed:
             with contextlib.suppress(psutil.NoSuchProcess):
                 member.kill()
-    _await_end(left, _KILL_SECONDS)
-    for tracker in trackers:
-        with contextlib.suppress(psutil.NoSuchProcess):
-            tracker.kill()
-    _await_end(trackers, _KILL_SECONDS)
+        deadline = time.monotonic() + _KILL_SECONDS
+        while any(map(is_running, awaited)) and time.monotonic() < deadline:
+            time.sleep(0.01)
 
 
 def _is_resource_tracker(member: psutil.Process) -> bool:
     with contextlib.suppress(psutil.Error):
         return "multiprocessing.resource_tracker" in " ".join(member.cmdline())
     return False
-
-
-def _await_end(members: Sequence[psutil.Process], seconds: float) -> None:
-    deadline = time.monotonic() + seconds
-    while any(is_running(member) for member in members) and time.monotonic() < deadline:
-        time.sleep(0.01)
 
 
 def resident_bytes(processes: Sequence[Process]) -> int:

@@ -154,8 +154,7 @@ def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[Iteration
 def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     if (best := RunModels(run, spec).best) is None:
         return ""
-    name, metric = spec.evaluation.datasets[0].name, spec.evaluation.metric
-    iteration = best.iteration
+    name, metric, iteration = spec.evaluation.datasets[0].name, spec.evaluation.metric, best.iteration
     path = run.best_model if run.best_model.resolve() == best.model.resolve() else best.model
     values, label = values_of(lines, name, metric), scores_of(lines, name)[iteration].label(metric)
     parts = [str(path), f"iteration {iteration}, {label} {values[iteration]:.3f} on {name}"]

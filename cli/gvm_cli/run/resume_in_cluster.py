@@ -26,7 +26,7 @@ from gvm_cli.run import going_back_in_cluster
 from gvm_cli.run.going_back import deleting_later
 from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
-from gvm_cli.terminal import exit_on_problems, printable, warn
+from gvm_cli.terminal import exit_on_problems, fail, invalid_job, warn
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
@@ -70,8 +70,7 @@ def resume(
                 _retain_claim(cluster, job)
             _replace(cluster, old, new)
     except (ClusterError, TimeoutError) as error:
-        typer.echo(f"gvm: {printable(str(error))}", err=True)
-        raise typer.Exit(1) from error
+        fail(str(error))
     most, place = job.spec.algorithm.max_iterations, f"{name} -n {job.metadata.namespace}"
     ended = read_status(old)
     # A lower count may be old, if the operator could not read the learner's final report.
@@ -121,7 +120,7 @@ def _successor(
         InvalidJobError: it would not continue the run.
     """
     if lost := sorted(lost_fields.hidden_in(old)):  # the successor would have no record of them
-        raise InvalidJobError([SpecProblem(", ".join(lost), "lost in a rollback of the operator", "upgrade it again")])
+        raise invalid_job(", ".join(lost), "lost in a rollback of the operator", "upgrade it again")
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
     same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
@@ -139,7 +138,7 @@ def _successor(
         new["metadata"] = new["metadata"] | {"annotations": (metadata.get("annotations") or {}) | requests}
     if status.phase not in TERMINAL and not (may_stop or adjusted):
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
-        raise InvalidJobError([SpecProblem(before.metadata.name, f"is {status.phase}", fix)])
+        raise invalid_job(before.metadata.name, f"is {status.phase}", fix)
     _check_changes(job, before, status, has_volume=has_volume)
     check_server_length(job.spec, before.spec)
     if error := _obstacle(job, before, status, rewind):
@@ -192,11 +191,8 @@ def _obstacle(
         return collapse_obstacle(name) if job.spec.learner.stop_on_collapse else None
     is_scored = last.accuracy is not None or last.eval_reward is not None  # not if the learner's last report was lost
     has_stopped = before.spec.evaluation.stop and is_scored and last.iteration < before.spec.algorithm.max_iterations
-    if (
-        has_stopped
-        and job.spec.evaluation.stop == before.spec.evaluation.stop
-        and not changes_scores(job.spec, before.spec)
-    ):
+    stops_alike = job.spec.evaluation.stop == before.spec.evaluation.stop
+    if has_stopped and stops_alike and not changes_scores(job.spec, before.spec):
         return SpecError("spec.evaluation.stop", f"has ended {name}, and would again", STOP_AGAIN)
     return None
 

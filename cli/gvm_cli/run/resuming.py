@@ -5,6 +5,7 @@ from pathlib import Path
 from gvm_api.errors import SpecProblem
 from gvm_api.job_file.changes import Change, differences
 from gvm_api.load import InvalidJobError
+from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS
@@ -73,12 +74,6 @@ def recorded_prompts(job: GVMTrainingJob, run: RunDirectory) -> str:
     return recorded.training if fields <= {"spec.dataset.path"} else ""
 
 
-def without_known_rates(job: GVMTrainingJob) -> GVMTrainingJob:
-    """The job as it is checked before a run resumes. The checkpoint has the rates, and their source may be gone."""
-    allocation = job.spec.allocation.model_copy(update={"known_rates": None})
-    return job.model_copy(update={"spec": job.spec.model_copy(update={"allocation": allocation})})
-
-
 def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     """Refuse to resume a run that succeeded, if it would end again without training.
 
@@ -88,7 +83,7 @@ def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
     has_code = (inputs := RunInputs.read(run.path)) is not None and bool(inputs.code)
     if has_code or changes_scores(spec, run.read_job().spec):
-        spec = spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"stop": None})})
+        spec = with_value(spec, "evaluation.stop", None)
     if error := obstacle(spec, run, None, name=str(run.path)):
         raise InvalidJobError([error.problem])
 

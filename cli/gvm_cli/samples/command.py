@@ -2,7 +2,7 @@
 
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -17,7 +17,6 @@ from gvm_cli.records.sample_query import (
     OPTIONAL_COLUMNS,
     Outcome,
     Query,
-    Row,
     SortKey,
     Stage,
     choose,
@@ -26,7 +25,7 @@ from gvm_cli.records.sample_query import (
 from gvm_cli.records.samples import count, find
 from gvm_cli.samples.evaluations import by_prompt, evaluation_files
 from gvm_cli.samples.view import evaluations_text, sample_json, sample_text
-from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_cli.terminal import exit_on_problems, new_console, tell
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.sft import start_label
 
@@ -137,10 +136,9 @@ def samples(
             _print_evaluations(location, iteration, query, only_changed=changed, as_json=as_json)
             return
         location.list_samples()
-        files = choose(sample_files(location.directory), iteration)
-        location.fetch([*files.values(), *map(RunDirectory(location.directory).plan_file, files)])
-        wider = "" if iteration == "all" else ", or add --iteration all"
-        _print(location.directory, files, query, wider, as_json=as_json)
+        files = list(choose(sample_files(location.directory), iteration).values())
+        location.fetch(files)
+        _print(files, query, "" if iteration == "all" else ", or add --iteration all", as_json=as_json)
 
 
 def _print_evaluations(
@@ -151,14 +149,21 @@ def _print_evaluations(
     location.fetch([run.metrics])
     files, remark = evaluation_files(location.directory, iteration, query.source)
     if remark:
-        typer.echo(printable(f"gvm: {remark}"), err=True)
+        tell(f"gvm: {remark}")
     if only_changed and len(files) < 2:
         raise ValueError("--changed: needs two evaluations, and there is one; use --eval, or more iterations")
     location.fetch(list(files.values()))
-    prompts, num_matching = by_prompt(
-        location.directory, files, query, _columns(as_json=as_json), only_changed=only_changed
-    )
-    _print_prompts(prompts, num_matching, start=start_label(run.read_metrics().records), as_json=as_json)
+    prompts, num_matching = by_prompt(files, query, _columns(as_json=as_json), only_changed=only_changed)
+    console, start = new_console(), start_label(run.read_metrics().records)
+    for rows in prompts:
+        if as_json:
+            sys.stdout.writelines(sample_json(row) + "\n" for row in rows)
+        else:
+            console.print(evaluations_text(rows, start=start, has_colours=_has_colours(console)))
+    if not prompts:
+        tell("gvm: no held-out prompt matches; remove a filter")
+    elif num_matching > len(prompts):
+        tell(f"gvm: {len(prompts):,} of {num_matching:,} prompts; --limit 0 prints all")
 
 
 def _has_colours(console: Console) -> bool:
@@ -169,35 +174,16 @@ def _columns(*, as_json: bool) -> tuple[str, ...]:
     return (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)
 
 
-def _print_prompts(prompts: Sequence[Sequence[Row]], num_matching: int, *, start: str, as_json: bool) -> None:
-    console = new_console()
-    for rows in prompts:
-        if as_json:
-            sys.stdout.writelines(sample_json(row) + "\n" for row in rows)
-        else:
-            console.print(evaluations_text(rows, start=start, has_colours=_has_colours(console)))
-    if not prompts:
-        typer.echo("gvm: no held-out prompt matches; remove a filter", err=True)
-    elif num_matching > len(prompts):
-        typer.echo(f"gvm: {len(prompts):,} of {num_matching:,} prompts; --limit 0 prints all", err=True)
-
-
-def _print(run_dir: Path, files: Mapping[int, Path], query: Query, wider: str, *, as_json: bool) -> None:
-    num_shown = 0
-    console = new_console()
-    for row in find(run_dir, files, query, _columns(as_json=as_json)):
+def _print(files: Sequence[Path], query: Query, wider: str, *, as_json: bool) -> None:
+    """`wider` says how to search more samples."""
+    console, num_shown = new_console(), 0
+    for row in find(files, query, _columns(as_json=as_json)):
         num_shown += 1
         if as_json:
             sys.stdout.write(sample_json(row) + "\n")
         else:
             console.print(sample_text(row, has_colours=_has_colours(console)))
-    if not num_shown or num_shown == query.limit:
-        _remark(num_shown, count(run_dir, files, query), count(run_dir, files, Query()), wider)
-
-
-def _remark(num_shown: int, num_matching: int, num_all: int, wider: str) -> None:
-    """Say on standard error how many samples are not shown. `wider` says how to search more of them."""
     if not num_shown:
-        typer.echo(f"gvm: none of {counted(num_all, 'sample')} match; remove a filter{wider}", err=True)
-    elif num_matching > num_shown:
-        typer.echo(f"gvm: {num_shown:,} of {num_matching:,} samples; --limit 0 prints all", err=True)
+        tell(f"gvm: none of {counted(count(files, Query()), 'sample')} match; remove a filter{wider}")
+    elif num_shown == query.limit and (num_matching := count(files, query)) > num_shown:
+        tell(f"gvm: {num_shown:,} of {num_matching:,} samples; --limit 0 prints all")

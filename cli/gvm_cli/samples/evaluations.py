@@ -34,7 +34,7 @@ def evaluation_files(run_dir: Path, asked: str | None, source: str | None) -> tu
     elif not spec.storage.save_samples:
         why = "spec.storage.saveSamples is false"
     else:
-        why = "none has finished yet, or a release before 0.5.0 ran it"
+        why = "none has finished yet, or the run has not stored any"
     raise ValueError(f"{run_dir}: has no responses of evaluations, because {why}; gvm eval --keep writes some")
 
 
@@ -46,7 +46,7 @@ def _last_superseded(lines: Sequence[IterationRecord], source: str | None) -> tu
 
 
 def by_prompt(
-    run_dir: Path, files: Mapping[int, Path], query: Query, columns: Sequence[str], *, only_changed: bool
+    files: Mapping[int, Path], query: Query, columns: Sequence[str], *, only_changed: bool
 ) -> tuple[list[list[Row]], int]:
     """Each prompt's responses in the order of the evaluations, for `query.limit` prompts, and the number that match.
 
@@ -54,16 +54,16 @@ def by_prompt(
     """
     last = max(files)
     keys = ("source", "prompt_id", *(SORT_COLUMNS.values() if query.sort else ()))
-    matching = find(run_dir, {last: files[last]}, replace(query, limit=0), keys)
+    matching = find([files[last]], replace(query, limit=0), keys)
     prompts = list(dict.fromkeys(map(_prompt, matching)))
     if only_changed:
         columns_read = ("source", "prompt_id", "outcome", "reward")
-        ends = [list(find(run_dir, {at: files[at]}, Query(), columns_read)) for at in (min(files), last)]
+        ends = [list(find([files[at]], Query(), columns_read)) for at in (min(files), last)]
         graded = {row["source"] for row in ends[1] if row["outcome"] == "scored"}
         before, after = (_totals(rows, graded) for rows in ends)
         prompts = [prompt for prompt in prompts if before.get(prompt, 0) != after.get(prompt, 0)]
     chosen: dict[tuple[str, str], list[Row]] = {prompt: [] for prompt in prompts[: query.limit or None]}
-    for row in find(run_dir, files, Query(prompt_id=query.prompt_id, source=query.source), columns):
+    for row in find(files.values(), Query(prompt_id=query.prompt_id, source=query.source), columns):
         if _prompt(row) in chosen:
             chosen[_prompt(row)].append(row)
     return list(chosen.values()), len(prompts)

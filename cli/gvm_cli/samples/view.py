@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from rich.text import Text
@@ -95,13 +95,7 @@ def _labelled_text(label: str, value: str, width: int) -> Text:
     lines = printable(value).split("\n")
     if len(lines) == 1:
         return Text.assemble((f"  {label:<{width}}", "dim"), lines[0], "\n")
-    return Text.assemble((f"  {label}\n", "dim"), *_with_margin_bar(lines))
-
-
-def _with_margin_bar(lines: list[str]) -> Iterator[tuple[str, str] | str]:
-    for line in lines:
-        yield ("  | ", "dim")
-        yield f"{line}\n"
+    return Text.assemble((f"  {label}\n", "dim"), *(Text.assemble(("  | ", "dim"), line, "\n") for line in lines))
 
 
 def _format_or_dash(value: Any, form: str = "") -> str:

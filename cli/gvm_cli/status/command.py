@@ -19,11 +19,12 @@ from rich.text import Text
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import KIND
+from gvm_cli.cluster_choice import Namespace
 from gvm_cli.cluster_job import connection, jobs_with_labels, no_such_job
 from gvm_cli.records.local_runs import current_status
 from gvm_cli.records.process_record import runner_of
 from gvm_cli.status.view import View, detail, table
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import fail, printable
 from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_runs.directory import RunDirectory
 
@@ -36,9 +37,7 @@ def status(
     name: Annotated[
         str | None, typer.Argument(help="A job, or the path of a run. Default: all jobs of the namespace.")
     ] = None,
-    namespace: Annotated[
-        str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
-    ] = None,
+    namespace: Namespace = None,
     all_namespaces: Annotated[
         bool, typer.Option("--all-namespaces", "-A", help="Show the jobs of all namespaces.")
     ] = False,
@@ -77,11 +76,9 @@ def status(
             else:
                 _draw(look(), _console(), as_json=as_json)
     except ValueError as error:
-        typer.echo(f"gvm: {one_line(str(error))}", err=True)
-        raise typer.Exit(2) from error
+        fail(one_line(str(error)), 2)
     except ClusterError as error:
-        typer.echo(f"gvm: {_explain_error(error)}", err=True)
-        raise typer.Exit(1) from error
+        fail(_explain_error(error))
 
 
 def _check(name: str | None, namespace: str | None, all_namespaces: bool) -> None:

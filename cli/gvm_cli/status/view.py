@@ -13,7 +13,7 @@ from rich.text import Text
 
 from gvm_api import names
 from gvm_api.base import Manifest
-from gvm_api.status import Condition, DefaultModel, JobStatus
+from gvm_api.status import JobStatus
 from gvm_cli.status.hints import is_bad, next_steps
 from gvm_operator.decision.conditions import HEALTH, LEARNING, find
 from gvm_operator.decision.observed import time_of
@@ -54,10 +54,8 @@ def table(jobs: Sequence[Manifest], place: str, now: datetime, *, selector: str 
     data = {"jobs": [_as_dict(job, read_status(job)) for job in ordered]}
     if not ordered:
         where = f"namespace {place}; gvm status -A lists all jobs" if place else "the cluster"
-        return View(
-            shown=Text(f"no jobs with the labels {selector} in {where}" if selector else f"no jobs in {where}"),
-            data=data,
-        )
+        labels = f" with the labels {selector}" if selector else ""
+        return View(shown=Text(f"no jobs{labels} in {where}"), data=data)
     return View(shown=_Jobs(jobs=ordered, shows_namespace=not place, now=now), data=data)
 
 
@@ -94,27 +92,20 @@ class _Jobs:
 def detail(job: Manifest, events: Sequence[Manifest], now: datetime) -> View:
     """One job with roles, conditions, events, checkpoints and next steps."""
     status, recent = read_status(job), sorted(events, key=_last_seen)[-_NUM_EVENTS:]
-    steps, best = list(next_steps(job, status, now)), status.progress
-    shown = Group(
-        *_head(job, status, now),
-        _roles(status),
-        *([_conditions(status, now)] if status.conditions else []),
-        *([_events(recent, now)] if recent else []),
-        *([Text(f"\ncheckpoints  {status.checkpoints}")] if status.checkpoints else []),
-        *(
-            [Text(f"best         {best.best_checkpoint}, iteration {best.best_iteration}")]
-            if best.best_checkpoint
-            else []
-        ),
-        *([Text(f"model        {_model_text(best.model)}")] if best.model else []),
-        *([Text("\nnext", style="bold")] if steps else []),
-        *(Text(f"  {step}") for step in steps),
-    )
-    return View(shown=shown, data=_as_dict(job, status) | {"events": [_event(e) for e in recent], "next": steps})
-
-
-def _model_text(model: DefaultModel) -> str:
-    return ", ".join(filter(None, [f"iteration {model.iteration}", model.scores]))
+    steps, progress = list(next_steps(job, status, now)), status.progress
+    parts: list[RenderableType] = [*_head(job, status, now), Text(), _roles(status)]
+    parts += [Text(), _conditions(status, now)] if status.conditions else []
+    parts += [Text(), _events(recent, now)] if recent else []
+    if status.checkpoints:
+        parts.append(Text(f"\ncheckpoints  {status.checkpoints}"))
+    if progress.best_checkpoint:
+        parts.append(Text(f"best         {progress.best_checkpoint}, iteration {progress.best_iteration}"))
+    if model := progress.model:
+        parts.append(Text(f"model        iteration {model.iteration}" + (f", {model.scores}" if model.scores else "")))
+    if steps:
+        parts += [Text("\nnext", style="bold"), *(Text(f"  {step}") for step in steps)]
+    data = _as_dict(job, status) | {"events": [_event(e) for e in recent], "next": steps}
+    return View(shown=Group(*parts), data=data)
 
 
 def read_status(job: Manifest) -> JobStatus:
@@ -133,7 +124,7 @@ def _row(job: Manifest, status: JobStatus, now: datetime) -> dict[str, Text]:
         "NAMESPACE": Text(metadata["namespace"]),
         "NAME": Text(metadata["name"]),
         "PHASE": _phase(status),
-        "ITER": Text(_iterations(status)),
+        "ITER": Text(status.progress.summary or _UNKNOWN),
         "ACCURACY": Text(_number(status.progress.accuracy, ".3f")),
         "REWARD": Text(_number(reward.mean if reward else None, ".3f")),
         "ROLLOUT": Text(status.role(names.ROLLOUT).summary or _UNKNOWN),
@@ -152,29 +143,22 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     title.append(f"  {_age(metadata.get('creationTimestamp'), now)} old")
     has_verdicts = status.progress.accuracy is not None or status.progress.eval_reward is None
     figures = {
-        "iteration": _iterations(status),
+        "iteration": status.progress.summary or _UNKNOWN,
         **({"accuracy": _number(status.progress.accuracy, ".3f")} if has_verdicts else {}),
         **({"held-out mean reward": status.progress.eval_reward.text} if status.progress.eval_reward else {}),
         "samples/s": _number(status.progress.samples_per_second, ".0f"),
         "restarts": str(status.restarts),
     }
-    line = Text("  ".join(f"{name} {value}" for name, value in figures.items()))
+    lines = [
+        status.message,
+        "  ".join(f"{name} {value}" for name, value in figures.items()),
+        status.progress.score_limits and f"in the evaluation, {status.progress.score_limits}",
+        f"SFT {status.progress.sft.text}" if status.progress.sft else "",
+        status.progress.resumed.text if status.progress.resumed else "",
+    ]
     learning = find(status.conditions, LEARNING)
     findings = learning.message.splitlines() if learning and learning.status == "False" else []
-    warnings = [Text(f"warning: {finding}", style="yellow") for finding in findings]
-    sft = [Text(f"SFT {status.progress.sft.text}")] if status.progress.sft else []
-    limits = [Text(f"in the evaluation, {status.progress.score_limits}")] if status.progress.score_limits else []
-    resumed = [Text(status.progress.resumed.text)] if status.progress.resumed else []
-    return [
-        title,
-        *([Text(status.message)] if status.message else []),
-        line,
-        *limits,
-        *sft,
-        *resumed,
-        *warnings,
-        Text(),
-    ]
+    return [title, *map(Text, filter(None, lines)), *(Text(f"warning: {each}", style="yellow") for each in findings)]
 
 
 def _roles(status: JobStatus) -> Table:
@@ -185,34 +169,24 @@ def _roles(status: JobStatus) -> Table:
     return shown
 
 
-def _conditions(status: JobStatus, now: datetime) -> Group:
+def _conditions(status: JobStatus, now: datetime) -> Table:
     shown = _table("CONDITION", "STATUS", "REASON", "AGE", "MESSAGE")
-    for condition in (
-        condition for condition in status.conditions if condition.type not in HEALTH
-    ):  # they repeat the others
-        verdict = Text(condition.status, style=_condition_style(condition))
-        message = (
-            "see the warnings above" if (condition.type, condition.status) == (LEARNING, "False") else condition.message
-        )
-        shown.add_row(
-            condition.type, verdict, condition.reason, _age(condition.last_transition_time, now), Text(message)
-        )
-    return Group(Text(), shown)
+    for condition in (each for each in status.conditions if each.type not in HEALTH):  # those repeat the others
+        style = "red" if is_bad(condition) else "green" if condition.status == "True" else "yellow"
+        has_findings = (condition.type, condition.status) == (LEARNING, "False")
+        message = Text("see the warnings above" if has_findings else condition.message)
+        age = _age(condition.last_transition_time, now)
+        shown.add_row(condition.type, Text(condition.status, style=style), condition.reason, age, message)
+    return shown
 
 
-def _condition_style(condition: Condition) -> str:
-    if is_bad(condition):
-        return "red"
-    return "green" if condition.status == "True" else "yellow"
-
-
-def _events(events: Sequence[Manifest], now: datetime) -> Group:
+def _events(events: Sequence[Manifest], now: datetime) -> Table:
     shown = _table("LAST SEEN", "TYPE", "EVENT", "COUNT", "MESSAGE")
     for event in map(_event, events):
         style = "red" if event["type"] == "Warning" else ""
         last_seen, count = _age(event["lastTimestamp"], now), str(event["count"])
         shown.add_row(last_seen, Text(event["type"], style=style), event["reason"], count, Text(event["message"]))
-    return Group(Text(), shown)
+    return shown
 
 
 def _event(event: Manifest) -> dict[str, Any]:
@@ -239,10 +213,6 @@ def _table(*columns: str) -> Table:
 
 def _phase(status: JobStatus) -> Text:
     return Text(status.heading, style=_PHASE_STYLES.get(status.heading, "yellow"))
-
-
-def _iterations(status: JobStatus) -> str:
-    return status.progress.summary or _UNKNOWN
 
 
 def _number(value: float | None, form: str) -> str:

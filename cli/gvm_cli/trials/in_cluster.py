@@ -18,7 +18,7 @@ from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_cli.cluster_job import ClusterJob
 from gvm_cli.status.hints import next_steps
 from gvm_cli.status.view import read_status
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import tell
 from gvm_cli.trials.running import Outcome
 from gvm_operator.children.site import RUN_DIR
 from gvm_operator.clients.cluster import ClusterError
@@ -45,10 +45,7 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
     try:
         created = ClusterJob.create(job, namespace)
     except (ValueError, ClusterError) as error:
-        return Outcome(
-            failure=SpecError.wrapping(error, field="cluster").problem,
-            hints=("check kubectl auth can-i create gvmtrainingjobs",),
-        )
+        return _refused(error, "check kubectl auth can-i create gvmtrainingjobs")
     typer.echo(f"created job {created.name} in namespace {created.namespace}", err=True)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
@@ -60,13 +57,14 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
         has_ended = status.phase in TERMINAL
         return replace(outcome, log=log, run=run, tidy=partial(_delete, created))
     except ClusterError as error:
-        return Outcome(
-            failure=SpecError.wrapping(error, field="cluster").problem,
-            hints=("check the connection, and kubectl auth can-i get pods/log",),
-        )
+        return _refused(error, "check the connection, and kubectl auth can-i get pods/log")
     finally:
         if not has_ended:
             _delete(created)
+
+
+def _refused(error: Exception, hint: str) -> Outcome:
+    return Outcome(failure=SpecError.wrapping(error, field="cluster").problem, hints=(hint,))
 
 
 def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
@@ -81,7 +79,7 @@ def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
             hints = (*next_steps(manifest, waiting, datetime.now(UTC)), "raise --timeout if it only needs more time")
             return Outcome(failure=_timed_out(waiting, timeout), subject=_subject(waiting), hints=hints), status
         if (line := f"{status.phase}: {_message(status)}".removesuffix(": ")) != last_line:
-            typer.echo(printable(last_line := line), err=True)
+            tell(last_line := line)
         if status.phase == "Succeeded":
             return Outcome(), status
         if failure := _failure(job.name, status, waited=time.monotonic() - begun, timeout=timeout):

@@ -5,6 +5,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -19,7 +20,7 @@ from gvm_api.trial import TRIAL, Trial, read_findings
 from gvm_cli.run.display import Display
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.run.signals import end_on_signals
-from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_cli.terminal import exit_on_problems, fail, new_console
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.cadence import shortest_checkpoint_interval
 
@@ -65,8 +66,7 @@ def finding_of[Finding: Contract](outcome: Outcome, kind: type[Finding], descrip
         failure = outcome.failure or (
             f"the learner has not reported {description}; use container images of the same release as gvm"
         )
-        typer.echo(printable("\n".join([f"gvm: {failure}", *outcome.hints])), err=True)
-        raise typer.Exit(1)
+        fail("\n".join([str(failure), *outcome.hints]))
     return findings[-1]
 
 
@@ -97,8 +97,16 @@ def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Map
     return validate_job({**manifest, "spec": spec | {"suspend": False}})
 
 
-def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
-    """Run a `trial_job` in a new directory next to `beside`, and show its progress on standard error."""
+def run_trial(job: GVMTrainingJob, *, beside: Path | None, namespace: str | None, timeout: int) -> Outcome:
+    """Run a `trial_job` in a new directory next to `beside`, or else in a cluster. Shows its progress."""
+    if beside is not None:
+        return _run_here(job, beside)
+    from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load
+
+    return run_in_cluster(job, namespace=namespace, timeout=timeout)
+
+
+def _run_here(job: GVMTrainingJob, beside: Path) -> Outcome:
     try:
         parent = beside.absolute().parent if beside.name in ("", "..") else beside.parent
         parent.mkdir(parents=True, exist_ok=True)
@@ -109,10 +117,7 @@ def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
             failure=SpecProblem("--run-dir", reason, "choose another directory"), subject="volume", is_invalid=True
         )
     run_dir = parent / run_dir.name  # relative, as the user knows it
-
-    def tidy() -> None:
-        shutil.rmtree(run_dir, ignore_errors=True)
-
+    tidy = partial(shutil.rmtree, run_dir, ignore_errors=True)
     display = Display(console=new_console(stderr=True), run_dir=run_dir, spec=job.spec)
     failure: SpecProblem | None = None
     subject, is_invalid = "", False

@@ -8,6 +8,7 @@ import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -51,12 +52,7 @@ def upload_code(
 ) -> UploadResult:
     """Upload the folder, and create the claim if it does not exist. The job need not exist either.
 
-    Args:
-        job: names folder and claim.
-        namespace: by default the job's own, or else that of the kubeconfig's context.
-        size: of a new claim. By default twice that of the folder, and at least 1Gi.
-        deletes: whether to delete the claim's files that the folder does not have.
-        on_progress: gets the bytes that were sent, and their total.
+    The arguments are those of `gvm_client.upload`. `on_progress` gets the bytes that were sent, and their total.
 
     Raises:
         ValueError: the job names no claim, or the folder cannot be read.
@@ -77,10 +73,7 @@ def upload_code(
         if claim is None:
             gibibytes = max(1, math.ceil(2 * sum(file.size for file in files) / 2**30))
             claim = session.create(unowned_claim(job, name, size or f"{gibibytes}Gi"))
-        pod = session.start(
-            lambda sets_user_id: reader_pod.uploader(job, images, claim=claim, sets_user_id=sets_user_id),
-            f"writes to claim {name}",
-        )
+        pod = session.start(partial(reader_pod.uploader, job, images, claim=claim), f"writes to claim {name}")
         listing = _run(session, pod, "list", ())
         on_claim: dict[str, list[int]] = listing["files"]
         changed = [file for file in files if on_claim.get(file.path) != [file.size, file.mtime_ns]]

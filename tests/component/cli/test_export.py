@@ -165,7 +165,7 @@ def test_a_lora_run_gives_the_trained_model_in_either_format(run: None, written:
     assert "--base-model: is needed" in export("--format", wanted).stderr
     result = export("--format", wanted, "--base-model", "moved")
     assert result.exit_code == 0, result.output
-    assert "cannot be checked, because releases before 0.6.0 recorded no fingerprint" in result.stderr
+    assert "cannot be checked, because the run has recorded no fingerprint" in result.stderr
     assert "a LoRA adapter of rank 2" in Path("out/README.md").read_text()
     (file,) = Path("out").glob("*.safetensors")
     assert any("lora_A" in name for name in load_file(file)) == (wanted == "adapter")

@@ -54,7 +54,9 @@ def test_each_cost_has_its_own_saving(tmp_path):
 def test_a_cost_that_a_run_did_not_record_is_unknown_and_not_zero(tmp_path):
     groups = groups_of(tmp_path, counts=False)
     assert savings_table(compare_by_each_cost(groups))[1] == ("gvm", "2.00x", "unknown", "0.80x, a loss")
-    with pytest.raises(ValueError, match=r"--cost price: is unknown for .*uniform, because an earlier release"):
+    with pytest.raises(
+        ValueError, match=r"--cost price: is unknown for .*uniform, because the run has not recorded it"
+    ):
         compare_groups(groups, cost="price")
 
 

@@ -18,7 +18,8 @@ from typer.testing import CliRunner
 from gvm_cli.eval.models import default_in_cluster
 from gvm_cli.main import app
 from gvm_cli.records import job_files, sender
-from gvm_cli.records.job_files import ClusterFilesError, JobFiles, NoSuchJobError
+from gvm_cli.records.cluster_session import ClusterFilesError
+from gvm_cli.records.job_files import JobFiles, NoSuchJobError
 from gvm_runs.inputs import ModelOrigin
 
 KUBECTL = """#!{python} -IS

@@ -1,6 +1,5 @@
-"""Finding samples: every filter, old files and new ones, sorting over files, and no more read than was asked for."""
+"""Finding samples: every filter, sorting over files, and no more read than was asked for."""
 
-import json
 import math
 from pathlib import Path
 from typing import Any
@@ -16,7 +15,6 @@ JOB = (
     "apiVersion: gvm.rlhflow.dev/v1alpha1\nkind: GVMTrainingJob\nmetadata: {name: sums}\n"
     "spec: {model: {path: m}, dataset: {path: d}, storage: {saveSamples: SAVES}}\n"
 )
-NEW = ("iteration", "num_tokens", "accept_rate", "grad_norm", "sample_size")
 RATES, NORMS, SIZES = {"a": 0.1, "b": 0.5, "c": 0.9}, {"a": 9.0, "b": None, "c": 1.0}, {"a": 3, "b": 2, "c": 1}
 
 
@@ -47,44 +45,38 @@ def rows_of(iteration: int) -> list[dict[str, Any]]:
     ]
 
 
-def write_samples(run_dir: Path, iteration: int, *, is_old: bool) -> None:
-    rows = [{k: v for k, v in row.items() if not (is_old and k in NEW)} for row in rows_of(iteration)]
+def write_samples(run_dir: Path, iteration: int) -> None:
+    rows = rows_of(iteration)
     schema = pa.Table.from_pylist(rows).schema
     floats = [(name, pa.float32()) for name in ("accept_rate", "grad_norm", "reward") if name in schema.names]
     for name, kind in floats:
         schema = schema.set(schema.get_field_index(name), pa.field(name, kind))
     pq.write_table(pa.Table.from_pylist(rows, schema=schema), run_dir / "samples" / f"{iteration:06}.parquet")
-    plan = {
-        "prompt_ids": list(RATES),
-        "pilot_sizes": [1, 1, 1],
-        "sample_sizes": [size - 1 for size in SIZES.values()],
-        "accept_rates": list(RATES.values()),
-        "grad_norms": list(NORMS.values()),
-    }
-    (run_dir / "plans" / f"{iteration:06}.json").write_text(json.dumps(plan))
 
 
-def new_run(run_dir: Path, *, old: tuple[int, ...] = (), new: tuple[int, ...] = (), saves: bool = True) -> Path:
-    for folder in ("samples", "plans"):
-        (run_dir / folder).mkdir(parents=True)
+def new_run(run_dir: Path, *iterations: int, saves: bool = True) -> Path:
+    (run_dir / "samples").mkdir(parents=True)
     (run_dir / "job.yaml").write_text(JOB.replace("SAVES", str(saves).lower()))
-    for iteration in (*old, *new):
-        write_samples(run_dir, iteration, is_old=iteration in old)
+    for iteration in iterations:
+        write_samples(run_dir, iteration)
     return run_dir
 
 
-@pytest.fixture(params=["old", "new"])
-def run(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """Three iterations with the columns of today, or of earlier versions."""
-    return new_run(tmp_path / "run", **{request.param: (1, 2, 3)})
+@pytest.fixture
+def run(tmp_path: Path) -> Path:
+    return new_run(tmp_path / "run", 1, 2, 3)
+
+
+def files_of(run_dir: Path, iteration: str | None = None) -> list[Path]:
+    return list(choose(sample_files(run_dir), iteration).values())
 
 
 def texts(run_dir: Path, iteration: str | None = None, **query: Any) -> list[str]:
-    return [row["completion"] for row in find(run_dir, choose(sample_files(run_dir), iteration), Query(**query))]
+    return [row["completion"] for row in find(files_of(run_dir, iteration), Query(**query))]
 
 
-def test_the_columns_of_an_old_file_are_made_up_from_the_plan(run: Path) -> None:
-    rows = list(find(run, choose(sample_files(run), "2"), Query(), ALL_COLUMNS))
+def test_all_columns_are_read_with_null_for_what_is_not_known(run: Path) -> None:
+    rows = list(find(files_of(run, "2"), Query(), ALL_COLUMNS))
     assert len(rows) == 6
     for row, expected in zip(rows, rows_of(2), strict=True):
         assert set(row) == set(ALL_COLUMNS)
@@ -121,14 +113,13 @@ def test_the_columns_of_an_old_file_are_made_up_from_the_plan(run: Path) -> None
 )
 def test_a_query_finds_the_samples_that_match_it(run: Path, query: dict[str, Any], expected: list[str]) -> None:
     assert texts(run, **query) == [f"{name} of 3" for name in expected]
-    matching = count(run, choose(sample_files(run), None), Query(**query))
+    matching = count(files_of(run), Query(**query))
     assert matching == len(expected) if "limit" not in query else matching == 6
 
 
-def test_samples_without_a_gradient_norm_sort_last_in_both_directions(tmp_path: Path) -> None:
-    old = new_run(tmp_path / "run", old=(1,))
+def test_samples_without_a_gradient_norm_sort_last_in_both_directions(run: Path) -> None:
     for ascending in (False, True):
-        assert [each[0] for each in texts(old, sort="G", is_ascending=ascending)][-2:] == ["b", "b"]
+        assert [each[0] for each in texts(run, sort="G", is_ascending=ascending)][-2:] == ["b", "b"]
 
 
 def test_iteration_filter_accepts_a_number_a_range_or_all(run: Path) -> None:
@@ -138,11 +129,11 @@ def test_iteration_filter_accepts_a_number_a_range_or_all(run: Path) -> None:
     assert texts(run, "all", limit=8)[-2:] == ["a0 of 2", "a1 of 2"]
 
 
-def test_sorting_is_over_all_iterations_old_files_and_new_ones(tmp_path: Path) -> None:
-    mixed = new_run(tmp_path / "run", old=(1, 3), new=(2,))
-    assert texts(mixed, "all", sort="tokens", limit=4) == ["a2 of 3", "a1 of 3", "a0 of 3", "b1 of 3"]
-    assert texts(mixed, "all", sort="p", limit=3) == ["c0 of 1", "c0 of 3", "c0 of 2"]  # .9 of float32 is below .9
-    assert texts(mixed, "all", sort="tokens", search="nowhere") == []
+def test_sorting_is_over_all_iterations(run: Path) -> None:
+    assert texts(run, "all", sort="tokens", limit=4) == ["a2 of 3", "a1 of 3", "a0 of 3", "b1 of 3"]
+    assert texts(run, "all", sort="p", limit=3) == ["c0 of 1", "c0 of 2", "c0 of 3"]
+    assert texts(run, "all", sort="p")[:4] == ["c0 of 1", "c0 of 2", "c0 of 3", "b0 of 1"]
+    assert texts(run, "all", sort="tokens", search="nowhere") == []
 
 
 def test_a_file_that_was_not_asked_for_may_be_broken(run: Path) -> None:
@@ -153,16 +144,8 @@ def test_a_file_that_was_not_asked_for_may_be_broken(run: Path) -> None:
         texts(run, "1")
 
 
-def test_old_samples_without_their_plan_have_no_p(tmp_path: Path) -> None:
-    old = new_run(tmp_path / "run", old=(1,))
-    (old / "plans" / "000001.json").unlink()
-    (row, *_) = find(old, sample_files(old), Query())
-    assert (row["accept_rate"], row["grad_norm"], row["sample_size"], row["num_tokens"]) == (None, None, None, 13)
-    assert texts(old, max_accept_rate=1.0) == []
-
-
 def test_only_the_columns_asked_for_are_read(run: Path) -> None:
-    (row, *_) = find(run, choose(sample_files(run), None), Query(search="forty"), ("completion", "sample_size"))
+    (row, *_) = find(files_of(run), Query(search="forty"), ("completion", "sample_size"))
     assert row == {"completion": "a0 of 3", "sample_size": 3}
 
 
@@ -187,6 +170,6 @@ def test_a_directory_without_samples_is_refused_with_the_reason(tmp_path: Path) 
         sample_files(new_run(tmp_path / "off", saves=False))
     with pytest.raises(ValueError, match=r"has no samples; they are written after each iteration"):
         sample_files(new_run(tmp_path / "early"))
-    holes = sample_files(new_run(tmp_path / "holes", new=(1, 2, 5)))
+    holes = sample_files(new_run(tmp_path / "holes", 1, 2, 5))
     with pytest.raises(ValueError, match=r"samples exist for iterations 1-2, 5;"):
         choose(holes, "4")

@@ -301,7 +301,7 @@ def test_images_reach_other_ranks_a_resumed_replay_and_the_records(load, tmp_pat
     after.load(tmp_path)
     after.change_prompts(training.restore_images)
     write_parquet(tmp_path / "1.parquet", 1, groups)
-    (row,) = find(tmp_path, {1: tmp_path / "1.parquet"}, Query(), (*COLUMNS, *OPTIONAL_COLUMNS))
+    (row,) = find([tmp_path / "1.parquet"], Query(), (*COLUMNS, *OPTIONAL_COLUMNS))
     sent = pickle.loads(pickle.dumps(prompt.token_ids))
     (tmp_path / "pictures/a.png").write_bytes(B)
 

@@ -116,5 +116,5 @@ def test_the_outcome_error_also_finds_a_sample_that_was_penalised_for_one(tmp_pa
     rollouts = [replace(sample("a", at, outcome), message=messages[outcome]) for at, outcome in enumerate(messages)]
     group = Group(prompt=named("a"), rollouts=(*rollouts, sample("a", 4, "rejected")))
     write_parquet(file := tmp_path / "1.parquet", 1, [group])
-    rows = find(tmp_path, {1: file}, Query(outcome="error"), ("error",))
+    rows = find([file], Query(outcome="error"), ("error",))
     assert [row["error"] for row in rows] == ["f raised KeyError", "f returned nan"]

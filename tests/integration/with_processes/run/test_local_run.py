@@ -449,7 +449,7 @@ def test_progress_renews_the_startup_deadline_and_the_same_report_does_not(tmp_p
     now = [0.0]
     job = job_of(policy={"startupDeadlineSeconds": 100})
     local = LocalRun(job=job, run_dir=tmp_path, on_poll=lambda *_: None, clock=lambda: now[0])
-    local._update_status(phase="Starting")
+    local._status.update(phase="Starting")
 
     def report(fraction: float) -> None:
         local._set_progress(Progress(phase="Starting", stage="restore", stage_fraction=fraction))
@@ -465,4 +465,4 @@ def test_progress_renews_the_startup_deadline_and_the_same_report_does_not(tmp_p
 def test_the_mean_reward_reaches_the_status_with_its_type(tmp_path: Path) -> None:
     local, reward = run_of(job_of(), tmp_path), MeanReward(mean=0.9, low=0.8, high=0.95)
     local._set_progress(Progress(phase="Running", eval_reward=reward))
-    assert local._status.progress.eval_reward == local_runs.read_status(tmp_path).progress.eval_reward == reward
+    assert local._status.current.progress.eval_reward == local_runs.read_status(tmp_path).progress.eval_reward == reward

@@ -95,7 +95,7 @@ def test_the_last_lines_of_a_log_are_its_end_however_long_it_is(tmp_path: Path) 
     process.popen.wait()
     assert process.last_lines() == ""
     log.write_bytes(b"".join(b"line %d \xff\n" % i for i in range(100_000)))
-    assert process.last_lines(2) == "line 99998 \ufffd\nline 99999 \ufffd"
+    assert process.last_lines().endswith("\nline 99998 \ufffd\nline 99999 \ufffd")
     assert len(process.last_lines().splitlines()) == 20
 
 

@@ -14,7 +14,7 @@ from gvm_api.load import parse_job
 from gvm_api.progress import Progress
 from gvm_api.status import JobStatus
 from gvm_cli.main import app
-from gvm_cli.records.job_files import ClusterFilesError
+from gvm_cli.records.cluster_session import ClusterFilesError
 from gvm_cli.run import going_back, going_back_in_cluster, resume_in_cluster
 from gvm_runs.adjustments import ANNOTATIONS, is_asked_for
 from gvm_runs.directory import RunDirectory
