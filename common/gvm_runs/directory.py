@@ -11,10 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.iteration import IterationRecord, read_record
-from gvm_api.load import load_job, recorded_manifest, validate_job
-from gvm_api.migrations import first_release
-from gvm_api.migrations.jobs import upgraded_job
+from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.migrations import job_as_it_ran
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -123,12 +122,7 @@ class RunDirectory:
         Raises:
             InvalidJobError: there is no job file, or it is invalid.
         """
-        job = load_job(self.job, is_recorded=True)
-        is_first = any((path / first_release.RANKS).exists() for path in self.find_checkpoints().values())
-        if is_first and job.spec.allocation.selects:  # release 0.2.0 wrote its own defaults into it, and then failed
-            manifest = first_release.as_it_ran(recorded_manifest(self.job))
-            return validate_job(upgraded_job(manifest), is_recorded=True)
-        return job
+        return job_as_it_ran(load_job(self.job, is_recorded=True), self.job, self.find_checkpoints().values())
 
     def resumption(self) -> str:
         """What the run does when it is started again, as a phrase that follows "will" or "to"."""

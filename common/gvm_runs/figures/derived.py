@@ -131,7 +131,7 @@ def is_loss_noise(line: IterationRecord) -> bool:
 
 def _count_groups(line: IterationRecord) -> tuple[float, int] | None:
     """The numbers of groups with a gradient and of all sampled groups."""
-    num_sampled = line.num_prompts if line.num_sampled is None else line.num_sampled  # 0.1.0 sampled every prompt
+    num_sampled = line.num_prompts if line.num_sampled is None else line.num_sampled
     if not num_sampled or line.zero_gradient_fraction is None:
         return None
     if line.num_with_gradient is not None:

@@ -96,5 +96,5 @@ def wilson_interval(share: float, num: float, *, z: float = _Z) -> tuple[float, 
 
 
 def sampled_prompts(line: IterationRecord) -> int:
-    """Number of prompts with a response. The first releases did not record it."""
+    """Number of prompts with a response, or an upper bound if the record lacks it."""
     return min(line.num_prompts or 0, line.num_samples) if line.num_sampled is None else line.num_sampled

@@ -88,13 +88,9 @@ class Episodes:
         if played.is_policy_at_fault and all(error.is_proved for error in played.calls.values() if error):
             return with_verdict(rollout, Verdict(reward=None, outcome="error", message=message, is_at_fault=True)), None
         is_timeout = isinstance(result, CallError) and result.is_timeout
-        failed = replace(
-            rollout,
-            outcome="timeout" if is_timeout else "error",
-            message=message,
-            episode=rollout.episode and replace(rollout.episode, has_failed=True),
-        )
-        return failed, None
+        assert rollout.episode is not None
+        episode = replace(rollout.episode, has_failed=True, events={**rollout.episode.events, "episode_failed": 1})
+        return replace(rollout, outcome="timeout" if is_timeout else "error", message=message, episode=episode), None
 
     async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _PlayedEpisode:
         recorder = Recorder(self.spec, self.chat, prompt, generate, seed, penalises_failures=self.repeater is not None)

@@ -148,7 +148,7 @@ def overlap(train: PromptSet, evaluation: PromptSet) -> int:
 
 
 def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, source: str) -> PromptSet:
-    # A BOS that is left out still counts, so that runs which began with two of them keep their set of prompts.
+    # A BOS that is left out still counts, because the set of prompts must stay the same for a run that resumes.
     lengths = Lengths(renderer, limit - renderer.num_repeated)
     numbers, fingerprints, contents = array("q"), array("q"), array("I")
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")

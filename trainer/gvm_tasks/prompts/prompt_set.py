@@ -40,7 +40,7 @@ class PromptSet:
     removed: Sequence[int] = ()
     """The indices, among the prompts with which the run began, of those that it continues without. Ascending."""
     former_checksum: str | None = None
-    """What the run's checkpoint has recorded for the same rows, if its release read them in another way."""
+    """The checkpoint's checksum of the same rows, if a migration has found that they are now read in another way."""
     markup: str = ""
     """A special token that rows contain as text, if there is one."""
     warnings: Sequence[SpecProblem] = ()

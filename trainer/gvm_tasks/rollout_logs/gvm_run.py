@@ -1,4 +1,4 @@
-"""Reads the results of a gvm run of any release: its samples, or the first rounds in its plans where it kept none."""
+"""Reads the results of a gvm run: its samples, or the first rounds in its plans where it kept none."""
 
 import json
 from collections.abc import Iterable

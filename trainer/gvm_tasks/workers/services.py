@@ -32,7 +32,7 @@ class Services:
         self, run_dir: Path, *, deadline_seconds: float, troubles: MutableMapping[LearnerCondition, str]
     ) -> None:
         self._file, self._deadline_seconds, self._troubles = run_dir / WORKED, deadline_seconds, troubles
-        self._is_of_earlier_release = not self._file.exists() and bool(RunDirectory(run_dir).find_checkpoints())
+        self._has_only_checkpoints = not self._file.exists() and bool(RunDirectory(run_dir).find_checkpoints())
         self._worked: set[str] = set()
         self._lock = threading.Lock()  # judges have an event loop of their own
         with suppress(FileNotFoundError, ValueError):  # then each of them has to show again that it works
@@ -47,7 +47,7 @@ class Services:
         """
         with_code = [f"{name} {checksum}"] if checksum else []
         return Service(
-            self._outage(name, "RewardJudging", has_worked=self._is_of_earlier_release or name in self._worked),
+            self._outage(name, "RewardJudging", has_worked=self._has_only_checkpoints or name in self._worked),
             concurrency=concurrency,
             num_probes=1 if is_http else _NUM_PROBES,
             is_remote=is_http or not self._worked.isdisjoint(with_code),

@@ -187,6 +187,7 @@ def test_a_tool_that_fails_costs_only_its_own_episode(tools: Player) -> None:
     expected = [(outcome, f"environment: users_tools:Counter.python {words}") for outcome, words in faults.values()]
     assert [(each.outcome, each.message) for each in rollouts] == [*expected, *[("accepted", "")] * 12]
     assert all(each.num_generated for each in rollouts)
+    assert ["episode_failed" in each.episode.events for each in rollouts] == [True] * len(faults) + [False] * 12
 
 
 @pytest.mark.parametrize(

@@ -271,3 +271,17 @@ def test_a_job_that_ranks_by_mean_reward_shows_that_first_unless_it_is_the_accur
     binary = line(4, eval={"held-out": {"accuracy": 0.5, "reward_mean": 0.5}}, reward_mean=0.25)
     for record in (binary, line(5, reward_mean=0.25)):
         assert summary_line(record, 20, "reward") == summary_line(record, 20)
+
+
+@pytest.mark.parametrize(
+    ("message", "events", "field"),
+    [
+        ("in any words", {"episode_failed": 6}, "environment.stepTimeoutSeconds"),
+        ("in any words", {"episode_failed": 1}, "reward.timeoutSeconds"),
+        ("environment: f took longer than 3 s", {"result_cut": 2}, "environment.stepTimeoutSeconds"),  # a stored run
+        ("reward math took longer than 5 s", None, "reward.timeoutSeconds"),
+    ],
+)
+def test_advice_on_timeouts_names_the_limit_of_what_has_failed(message: str, events: Any, field: str) -> None:
+    record = line(1, num_samples_main=64, num_timeouts=8, unjudged_message=message, episode_events=events)
+    assert f"raise {field} above it" in iteration_warnings(record)[-1]
