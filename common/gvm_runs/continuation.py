@@ -134,10 +134,8 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
     if not checkpoints or (end := obstacle(job.spec, run, inputs, name="the existing run")) is None:
         return
     iteration = max(checkpoints)
-    before, has_stopped = (
-        RunInputs.read(checkpoints[iteration]) or inputs,
-        job.spec.algorithm.max_iterations > iteration,
-    )
+    before = RunInputs.read(checkpoints[iteration]) or inputs
+    has_stopped = job.spec.algorithm.max_iterations > iteration
     has_collapsed = end.field == _STOP_ON_COLLAPSE
     if has_stopped and not has_collapsed and inputs.code_warnings(before):
         return  # the scores that stopped the run may no longer count

@@ -41,8 +41,7 @@ def damage(directory: Path, on_progress: Callable[[float], None] = lambda _: Non
     expected = {directory / name: sum_ for sum_, _, name in written if name}
     if not expected:
         return f"{SUMS} is empty"
-    missing = next((path for path in expected if not path.is_file()), None)
-    if missing is not None:
+    if missing := next((path for path in expected if not path.is_file()), None):
         return f"{missing.relative_to(directory)} is missing"
     actual = _sums(list(expected), on_progress)
     changed = [str(path.relative_to(directory)) for path in expected if actual[path] != expected[path]]

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from statistics import NormalDist, fmean, pstdev
 
 from gvm_api.iteration import EvaluationScore, Metric
+from gvm_api.wording import counted
 
 LEVEL = 0.95
 
@@ -38,7 +39,7 @@ class Estimate:
     @property
     def verdict(self) -> str:
         """A difference in words, for example: no measurable change on 18 prompts."""
-        prompts = "1 prompt" if self.num_prompts == 1 else f"{self.num_prompts:,} prompts"
+        prompts = counted(self.num_prompts, "prompt")
         if not self.excludes_zero:
             return f"no measurable change on {prompts}"
         return f"{'an improvement' if self.value > 0 else 'a decline'}, measured on {prompts}"

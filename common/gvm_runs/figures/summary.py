@@ -9,6 +9,9 @@ from gvm_runs.figures.unjudged import unjudged_advice, unjudged_share
 UNMOVED = "the model is unchanged"
 UNCHANGED = f"no update was made; {UNMOVED}"
 UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
+_NO_GRADIENT = (
+    "no prompt's responses gave a gradient; the algorithm needs different rewards among the responses to one prompt"
+)
 
 
 def source_shares(lines: Sequence[IterationRecord]) -> dict[str, tuple[float, float]]:
@@ -58,21 +61,17 @@ def why_unchanged(lines: Sequence[IterationRecord]) -> str:
         return "no response was sampled; raise spec.allocation.samplesPerPrompt"
     responses = counted(num_samples, "response")
     if lines[-1].has_only_rewards:
-        causes = [f"{responses} were scored, but no prompt's responses gave a gradient"]
-        causes += ["the algorithm needs different rewards among the responses to one prompt"]
+        causes = [f"{responses} were scored, but {_NO_GRADIENT}"]
     elif rate is None:
         why = next((line.unjudged_message for line in reversed(lines) if line.unjudged_message), None)
         causes = [f"none of {responses} could be judged" + (f" ({shortened(why)})" if why else "")]
     elif rate == 0:
         causes = [f"none of {responses} was accepted"]
     elif (unjudged := unjudged_share(lines)) > 1 - rate:
-        causes = [
-            f"{percent(unjudged)} of {responses} were not judged, and {percent(rate)} of the others were accepted"
-        ]
-        causes.append(unjudged_advice(lines))
+        share = f"{percent(unjudged)} of {responses} were not judged"
+        causes = [f"{share}, and {percent(rate)} of the others were accepted", unjudged_advice(lines)]
     else:
-        causes = [f"{percent(rate)} of {responses} were accepted, but no prompt's responses gave a gradient"]
-        causes += ["the algorithm needs different rewards among the responses to one prompt"]
+        causes = [f"{percent(rate)} of {responses} were accepted, but {_NO_GRADIENT}"]
     if num_cut := round(sum((line.truncated_fraction or 0) * line.num_samples for line in lines)):
         causes.append(f"{percent(num_cut / num_samples)} were cut off at spec.rollout.maxResponseTokens")
     return "; ".join(causes)

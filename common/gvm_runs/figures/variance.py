@@ -1,6 +1,6 @@
 """The variance ratio: the noise in the gradient, relative to that of uniform sampling."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import get_args
 
 from gvm_api.iteration import IterationRecord, VarianceKind
@@ -22,8 +22,11 @@ def variance_ratio(lines: Iterable[IterationRecord], kind: VarianceKind) -> floa
     Example:
         variances 3 and 5 where those of equal sample sizes are 6 and 4 give 8/10 = 0.8
     """
-    pairs = _recent_variances(list(lines), kind)
-    return sum(variance for variance, _ in pairs) / sum(uniform for _, uniform in pairs) if pairs else None
+    newest = list(lines)[-RECENT_ITERATIONS:]
+    recent = [line for line in newest if line.iteration > newest[-1].iteration - RECENT_ITERATIONS]
+    recorded = (map(finite, line.variances(kind)) for line in recent)
+    pairs = [(own, uniform) for own, uniform in recorded if own is not None and uniform is not None and uniform > 0]
+    return sum(own for own, _ in pairs) / sum(uniform for _, uniform in pairs) if pairs else None
 
 
 def variance_saved(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:
@@ -38,16 +41,3 @@ def variance_verdict(ratio: float) -> str:
         return "as much gradient noise as uniform sampling"
     amount = f"a loss: {change:,} % more" if change > 0 else f"{-change} % less"
     return f"{amount} gradient noise than uniform sampling"
-
-
-def _recent_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
-    return [line for line in lines[-RECENT_ITERATIONS:] if line.iteration > lines[-1].iteration - RECENT_ITERATIONS]
-
-
-def _recent_variances(lines: Sequence[IterationRecord], kind: VarianceKind) -> list[tuple[float, float]]:
-    pairs = [tuple(map(finite, line.variances(kind))) for line in _recent_records(lines)]
-    return [
-        (variance, uniform)
-        for variance, uniform in pairs
-        if variance is not None and uniform is not None and uniform > 0
-    ]

@@ -22,9 +22,8 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
         return ""
     if lines[-1].iteration >= spec.algorithm.max_iterations:
         return ""
-    metric, target = (
-        ("mean reward", stop.at_reward) if evaluation.metric == "reward" else ("accuracy", stop.at_accuracy)
-    )
+    metric = "mean reward" if evaluation.metric == "reward" else "accuracy"
+    target = stop.at_reward if evaluation.metric == "reward" else stop.at_accuracy
     if target is not None and reaches(best.value, target):
         return f"{metric} has reached {target:g}"
     # A tie is no improvement, or a plateau would never end the run. The collapse guard's evaluations do not count.

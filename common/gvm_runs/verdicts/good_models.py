@@ -80,23 +80,19 @@ class GoodModels:
         - collapsed, if the job has no held-out set, because no better evidence will come.
         """
         fallen = [trend for trend in self._trends if trend.has_fallen]
-        by_scores = [trend.evidence for trend in fallen]
-        if (curve := self.falling) is None:
-            # Without a fall in training the scores are the only evidence, so a small fall is not enough.
-            if not any(trend.has_collapsed for trend in fallen):
-                return None
-            return Collapse(
-                last_good=self._last_good_by_both(fallen, 0), evidence=", and ".join(dict.fromkeys(by_scores))
-            )
-        by_training = min(each.last_good for each in self._curves if each.fall)
-        if any(iteration > by_training for iteration in self._scores):
-            is_confirmed = bool(fallen) or self._is_peak_lost or self._is_fall_unrefuted
-        else:  # no score is newer than the fall
-            is_confirmed = not self._spec.evaluation.datasets or any(trend.has_collapsed for trend in fallen)
-        if not is_confirmed:
+        has_collapsed, by_training = any(trend.has_collapsed for trend in fallen), 0
+        evidence = [trend.evidence for trend in fallen]
+        if (curve := self.falling) is not None:  # otherwise the scores are the only evidence, and a small fall is none
+            by_training = min(each.last_good for each in self._curves if each.fall)
+            evidence.insert(0, curve.evidence)
+            if any(iteration > by_training for iteration in self._scores):
+                has_collapsed = bool(fallen) or self._is_peak_lost or self._is_fall_unrefuted
+            else:  # no score is newer than the fall
+                has_collapsed |= not self._spec.evaluation.datasets
+        if not has_collapsed:
             return None
-        evidence = ", and ".join(dict.fromkeys([curve.evidence, *by_scores]))
-        return Collapse(last_good=self._last_good_by_both(fallen, by_training), evidence=evidence)
+        last_good = self._last_good_by_both(fallen, by_training)
+        return Collapse(last_good=last_good, evidence=", and ".join(dict.fromkeys(evidence)))
 
     @cached_property
     def falling(self) -> TrainingCurve | None:

@@ -116,10 +116,8 @@ def _right_answers_rejected(reward: RewardSpec, lines: Sequence[IterationRecord]
             remedy = next((candidate for candidate, num in counts.items() if num >= share.cases / 2), cause)
         summary, advice = "the reward rejects responses that look correct", CAUSES[remedy][1]
         if hint := _threshold_hint(reward, share.lines):
-            summary, advice = (
-                "responses that look correct are not accepted",
-                f"{hint}. Otherwise, look at their form. {advice}",
-            )
+            summary = "responses that look correct are not accepted"
+            advice = f"{hint}. Otherwise, look at their form. {advice}"
         return Finding(
             reason="RightAnswersRejected",
             summary=summary,

@@ -4,7 +4,6 @@ This is only evidence. `good_models` weighs it against the held-out scores.
 """
 
 import math
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -14,7 +13,7 @@ from gvm_api.iteration import IterationRecord, Metric
 from gvm_api.spec import JobSpec
 from gvm_api.wording import iteration_span
 from gvm_runs.figures.derived import has_estimated_reward
-from gvm_runs.figures.summary import accept_rate
+from gvm_runs.figures.summary import accept_rate, source_shares
 from gvm_runs.verdicts.decline import LOST, Decline, Point, find_decline, last_good_point, mean_reward
 from gvm_runs.verdicts.relevant import with_current_reward
 from gvm_runs.verdicts.shares import sampled_prompts
@@ -58,10 +57,9 @@ class TrainingCurve:
     @cached_property
     def fall(self) -> Decline | None:
         """The large fall that holds at the end, unless the choice of prompts or the mixture explains it."""
-        if (
-            not self.spec.algorithm.trains_on_reward
-            or (decline := self._decline() or self.end_of_successes(is_repeated=True)) is None
-        ):
+        if not self.spec.algorithm.trains_on_reward:
+            return None
+        if (decline := self._decline() or self.end_of_successes(is_repeated=True)) is None:
             return None
         by_iteration = {line.iteration: line for line in self.lines}
         best, newest = ([by_iteration[point.iteration] for point in stretch] for stretch in decline)
@@ -218,12 +216,5 @@ def _policy_version(line: IterationRecord) -> int:
 
 def _moved_share(before: Sequence[IterationRecord], after: Sequence[IterationRecord]) -> float:
     """The share of the considered prompts that have moved to other sources of a mixture."""
-    old, new = _source_shares(before), _source_shares(after)
-    return sum(max(share - old.get(name, 0.0), 0.0) for name, share in new.items())
-
-
-def _source_shares(lines: Sequence[IterationRecord]) -> dict[str, float]:
-    counts: Counter[str] = Counter()
-    for line in lines:
-        counts += Counter({name: source.num_prompts or 0 for name, source in (line.sources or {}).items()})
-    return {name: count / counts.total() for name, count in counts.items()}
+    old = {name: share for name, (share, _) in source_shares(before).items()}
+    return sum(max(share - old.get(name, 0.0), 0.0) for name, (share, _) in source_shares(after).items())

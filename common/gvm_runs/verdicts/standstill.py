@@ -15,6 +15,7 @@ from gvm_runs.figures.evaluations import scores_of
 from gvm_runs.figures.intervals import score_estimate
 from gvm_runs.figures.variance import RECENT_ITERATIONS
 from gvm_runs.verdicts.relevant import with_current_reward
+from gvm_runs.verdicts.score_fall import first_set
 
 _FEWEST_STEPS, _PATIENT_STEPS = 20, 60
 """Optimiser steps after the warm-up, before a run is judged: if its policy all but stands still, and if it is slow."""
@@ -75,9 +76,8 @@ def _small_updates(spec: JobSpec, recent: Sequence[IterationRecord], num_steps: 
 
 def _has_score_moved(spec: JobSpec, lines: Sequence[IterationRecord]) -> bool:
     """Whether the newest held-out score is outside the interval of the first."""
-    name = next((name for line in reversed(lines) for name in line.scores), "")
-    estimates = [score_estimate(score, spec.evaluation.metric) for score in scores_of(lines, name).values()]
-    known = [estimate for estimate in estimates if estimate]
+    scores = scores_of(lines, first_set(lines)).values()
+    known = [estimate for score in scores if (estimate := score_estimate(score, spec.evaluation.metric))]
     return bool(known) and not known[0].low <= known[-1].value <= known[0].high
 
 
