@@ -51,14 +51,13 @@ class AgentRun:
             finally:
                 run.cancel()
                 await asyncio.gather(run, return_exceptions=True)
-        if result.failure and not (
-            recorder.num_turns and (_describe_mistake(recorder) or _is_policy_text(result, recorder))
-        ):
+        mistake = _describe_mistake(recorder)
+        if result.failure and not (recorder.num_turns and (mistake or _is_policy_text(result, recorder))):
             raise CallError(f"{name} {result.failure}")
         if not recorder.num_turns:
             raise CallError(f"{name} ended without a turn of the policy; pass base_url and api_key to its client")
         if result.failure:
-            mistake = _describe_mistake(recorder) or "made a mistake"
+            mistake = mistake or "made a mistake"
             warning = f"the agent's reward counts as 0, because the policy {mistake} and {name} then {result.failure}"
             recorder.events.add("episode_spoiled", warning, subject=mistake)
             return 0.0, None

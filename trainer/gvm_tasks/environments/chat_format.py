@@ -15,10 +15,11 @@ from typing import Any, NamedTuple
 
 from pydantic_core import from_json
 from transformers import PreTrainedTokenizerBase
+from transformers.utils.chat_parsing.response_templates import load_response_template
+from trl import chat_template_utils as trl_templates
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_tasks.environments import templates
 from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_tasks.environments.tool_calls import Tools as Tools
 from gvm_tasks.environments.tool_calls import family_of, with_declared_types
@@ -57,19 +58,19 @@ class ChatFormat:
 
     def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, date: datetime | None = None) -> None:
         assert spec.environment is not None
-        trl_template = templates.trl_response_template(tokenizer)
-        self._why_no_tools = templates.prepare(spec, tokenizer, trl_template)
+        trl_template = _trl_response_template(tokenizer)
+        self._why_no_tools = _set_templates(spec, tokenizer, trl_template)
         if self._why_no_tools and spec.environment.agent is None:
             raise self._why_no_tools
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
         self._date, self._variables = TemplateDate(date), spec.model.chat_template_kwargs
         self._max_result_tokens = spec.environment.max_tool_result_tokens
-        self._response_template = templates.compile_response_template(tokenizer.response_template)
+        self._response_template = _compile_response_template(tokenizer.response_template)
         usual = None if spec.model.response_template else trl_template or tokenizer.response_template
         self._family = family_of(usual) if usual else None
         if usual and self._family is not None:
             fields = {name: field_format for name, field_format in usual["fields"].items() if name != "tool_calls"}
-            self._response_template = templates.compile_response_template(usual | {"fields": fields})
+            self._response_template = _compile_response_template(usual | {"fields": fields})
         reserved = {"messages", *inspect.signature(tokenizer.apply_chat_template).parameters}
         self._template_names = set(re.findall(r"\w+", str(tokenizer.chat_template))) - reserved
         added = tokenizer.added_tokens_decoder
@@ -209,6 +210,50 @@ class ChatFormat:
     def _encode(self, text: str) -> list[int]:
         pieces = self._tokenizer(text.split(_TOKEN_BOUNDARY), add_special_tokens=False, verbose=False).input_ids
         return [token_id for piece in pieces for token_id in piece]
+
+
+def _trl_response_template(tokenizer: PreTrainedTokenizerBase) -> dict[str, Any] | None:
+    """TRL's response template for the chat template, also if the tokenizer has one of its own."""
+    with suppress(ValueError):  # TRL does not know the chat template
+        trl_templates.add_response_schema(tokenizer_copy := copy.copy(tokenizer))
+        template: dict[str, Any] = tokenizer_copy.response_template
+        return template
+    return None
+
+
+def _set_templates(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, trl_template: Any) -> SpecError | None:
+    """Give the tokenizer its two templates. Returns why the model cannot call tools, if it cannot."""
+    if not (tokenizer.chat_template and spec.dataset.use_chat_template):
+        raise SpecError(
+            "spec.environment",
+            f"episodes are chats, but no chat template is applied for {spec.model.path}",
+            "set spec.model.chatTemplate, and leave spec.dataset.useChatTemplate on",
+        )
+    tokenizer.response_template = spec.model.response_template or tokenizer.response_template or trl_template
+    if not trl_templates.supports_tool_calling(tokenizer):
+        return SpecError(
+            "spec.model.chatTemplate",
+            f"the chat template of {spec.model.path} leaves out calls of tools or their results",
+            "use a model that was trained with tools, or set a template that has them",
+        )
+    if not trl_templates.is_chat_template_prefix_preserving(tokenizer):
+        with suppress(ValueError):  # TRL has no variant of it, so every turn begins a new sequence
+            tokenizer.chat_template = trl_templates.get_training_chat_template(tokenizer) or tokenizer.chat_template
+    if tokenizer.response_template is None:
+        return SpecError(
+            "spec.model.responseTemplate",
+            f"is missing, and it is not known how {spec.model.path} writes calls of tools",
+            "describe that with a `response_template` of transformers",
+        )
+    return None
+
+
+def _compile_response_template(template: dict[str, Any] | None) -> Any:
+    """A response template, ready for parsing. Raises ValueError if it is invalid."""
+    try:
+        return template and load_response_template(template)
+    except (ValueError, TypeError, AttributeError) as error:
+        raise SpecError("spec.model.responseTemplate", f"transformers cannot use it ({error})", "correct it") from error
 
 
 def _validate_turn(parsed: Any, ending: str) -> Message:

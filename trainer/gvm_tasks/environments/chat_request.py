@@ -18,6 +18,10 @@ class _Call(BaseModel):
     id: str = ""
     function: _Function
 
+    def for_templates(self) -> dict[str, Any]:
+        function = {"name": self.function.name, "arguments": self.function.arguments or {}}
+        return {"type": "function", "function": function, "id": self.id}
+
 
 class _Text(BaseModel):
     type: Literal["text"]
@@ -38,11 +42,7 @@ class _Message(BaseModel, extra="allow"):
         if self.reasoning_content:
             message["reasoning_content"] = self.reasoning_content
         if self.tool_calls:
-            functions = [{"name": c.function.name, "arguments": c.function.arguments or {}} for c in self.tool_calls]
-            message["tool_calls"] = [
-                {"type": "function", "function": function, "id": call.id}
-                for call, function in zip(self.tool_calls, functions, strict=True)
-            ]
+            message["tool_calls"] = [call.for_templates() for call in self.tool_calls]
         if self.role == "tool":
             message |= {"name": names.get(self.tool_call_id, ""), "tool_call_id": self.tool_call_id}
         return message
@@ -79,10 +79,10 @@ class ChatRequest(BaseModel, extra="allow"):
 
     def ignored_fields(self) -> set[str]:
         """The names of the fields that have a value, but no effect."""
-        extra_fields = {
-            name: value for name, value in (self.model_extra or {}).items() if value not in (None, "", [], {})
+        extras = (self.model_extra or {}).items()
+        names = {
+            name for name, value in extras if value not in (None, "", [], {}) and (name, value) != ("model", MODEL)
         }
-        names = {name for name, value in extra_fields.items() if (name, value) != ("model", MODEL)}
         for message in self.messages:
             extra = {name for name, value in (message.model_extra or {}).items() if value}
             names |= {f"messages.{name}" for name in extra - ({"name"} if message.role == "tool" else set())}

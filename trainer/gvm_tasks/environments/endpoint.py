@@ -124,10 +124,7 @@ class _Server(uvicorn.Server):
 
 
 def _answer(request: ChatRequest, turn: Turn) -> Response:
-    calls = [
-        call | {"function": call["function"] | {"arguments": _as_json(call["function"]["arguments"])}}
-        for call in turn.message.get("tool_calls", ())
-    ]
+    calls = list(map(_with_encoded_arguments, turn.message.get("tool_calls", ())))
     message = turn.message | ({"tool_calls": calls} if calls else {})
     reason = "length" if turn.is_cut_off else "tool_calls" if calls else "stop"
     head = {"id": f"{RESPONSE_ID}{secrets.token_hex(12)}", "created": int(time.time()), "model": MODEL}
@@ -147,8 +144,9 @@ def _answer(request: ChatRequest, turn: Turn) -> Response:
     return Response("".join(f"data: {event}\n\n" for event in events), media_type="text/event-stream")
 
 
-def _as_json(arguments: Any) -> str:
-    return json.dumps(arguments, ensure_ascii=False)  # as vLLM writes them
+def _with_encoded_arguments(call: dict[str, Any]) -> dict[str, Any]:
+    arguments = json.dumps(call["function"]["arguments"], ensure_ascii=False)  # as vLLM writes them
+    return call | {"function": call["function"] | {"arguments": arguments}}
 
 
 def _error(status: int, refusal: Refusal) -> Response:

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import json
 import math
 import os
 import random
@@ -10,9 +11,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from pydantic import ValidationError
+
 from gvm_api.outages import Transient, as_transient
 from gvm_api.spec.environment import EnvironmentSpec
-from gvm_tasks.environments.policy_errors import is_policy_error, unparsed_text
 from gvm_tasks.rewards.score import as_number
 from gvm_tasks.rewards.snapshot import ObjectSnapshot, snapshot_of
 from gvm_tasks.workers import imports
@@ -36,6 +38,11 @@ _MAX_CHARACTERS = 2**20
 
 type EpisodeTools = Mapping[str | None, list[dict[str, Any]]]
 """`Description.tools` by name."""
+_POLICY_ERROR_CLASSES = {
+    *("MaxTurnsExceeded", "ModelBehaviorError", "ModelRefusalError"),  # openai-agents
+    *("GraphRecursionError", "OutputParserException"),  # LangGraph, LangChain
+}
+"""Classes of exceptions by which libraries report a model's mistake."""
 
 
 class Description(NamedTuple):
@@ -71,9 +78,8 @@ def prepare(spec: EnvironmentSpec) -> None:
         with suppress(Exception):  # it only saves each worker the imports that a first client makes
             openai.OpenAI(base_url="http://127.0.0.1", api_key="unset").chat.completions  # noqa: B018
     for name in ("no_proxy", "NO_PROXY"):  # requests for turns must not leave the machine
-        os.environ[name] = ",".join(
-            filter(None, [os.environ.get(name) or os.environ.get(name.swapcase()), "127.0.0.1"])
-        )
+        hosts = os.environ.get(name) or os.environ.get(name.swapcase())
+        os.environ[name] = f"{hosts},127.0.0.1" if hosts else "127.0.0.1"
 
 
 def load(spec: EnvironmentSpec) -> tuple[Callable[..., Any], None]:
@@ -172,9 +178,9 @@ class Hosted:
                 run(data, **_accepted_keywords(run, {"base_url": url, "api_key": key, "http_client": None}))
             )
         except Exception as error:
-            if is_policy_error(error):
+            if any(error_class.__name__ in _POLICY_ERROR_CLASSES for error_class in type(error).__mro__):
                 return AgentResult(failure=raised(error))
-            if (text := unparsed_text(error)) is not None and as_transient(error) is None:
+            if (text := _unparsed_text(error)) is not None and as_transient(error) is None:
                 return AgentResult(failure=raised(error), unparsed=text[:_MAX_CHARACTERS])
             raise
         if isinstance(reward, dict) and reward and all(str(name).startswith(RESPONSE_ID) for name in reward):
@@ -203,10 +209,16 @@ class Hosted:
             raise CallError(f"has two tools with the name {twice[0]}; rename one")
 
     def _await_if_needed(self, result: Any) -> Any:
-        async def awaited() -> Any:
-            return await result
+        return self._runner.run(result) if inspect.isawaitable(result) else result
 
-        return self._runner.run(awaited()) if inspect.isawaitable(result) else result
+
+def _unparsed_text(error: Exception) -> str | None:
+    """The text that a parser of JSON has rejected. The policy is to blame if it wrote that text."""
+    if isinstance(error, json.JSONDecodeError):
+        return error.doc
+    if isinstance(error, ValidationError):
+        return next((str(detail["input"]) for detail in error.errors() if detail["type"] == "json_invalid"), None)
+    return None
 
 
 def _sets_variables() -> bool:

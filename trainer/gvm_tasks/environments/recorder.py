@@ -8,7 +8,7 @@ import hashlib
 import json
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -20,7 +20,6 @@ from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import EpisodeRecord, Rollout
 from gvm_tasks.environments.base import Generate
 from gvm_tasks.environments.chat_format import ChatFormat, Message, RenderedText, Tools, UnrenderableError
-from gvm_tasks.environments.episode_part import EpisodePart
 from gvm_tasks.environments.events import Events
 from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_tasks.environments.tool_calls import converted_arguments, fits_a_tool, looks_like_call
@@ -36,6 +35,37 @@ class Turn(NamedTuple):
     is_cut_off: bool
     num_read: int
     num_written: int
+
+
+@dataclass(slots=True)
+class _Part:
+    """A conversation that only grew. The three lists have one entry per token."""
+
+    tools: Tools
+    variables: Mapping[str, Any]
+    messages: list[Message] = field(default_factory=list)
+    token_ids: list[int] = field(default_factory=list)
+    logprobs: list[float] = field(default_factory=list)
+    loss_mask: list[bool] = field(default_factory=list)
+
+    def is_continued_by(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> bool:
+        """Whether a request only adds messages to this conversation."""
+        if len(messages) <= len(self.messages) or list(tools) != list(self.tools) or variables != self.variables:
+            return False
+        return all(
+            a is b or _comparison_key(a) == _comparison_key(b) for a, b in zip(self.messages, messages, strict=False)
+        )
+
+    def append(self, context: Sequence[int], completion: Completion) -> None:
+        """Add what the policy read, and what it then wrote."""
+        self.token_ids += [*context, *completion.token_ids.tolist()]
+        self.logprobs += [0.0] * len(context) + completion.logprobs.tolist()
+        self.loss_mask += [False] * len(context) + [True] * len(completion.token_ids)
+
+
+def _comparison_key(message: Message) -> Any:
+    """What must be equal for two messages to be the same. Clients drop reasoning, and white space at the ends."""
+    return message["role"], message["content"].strip(), [call["function"] for call in message.get("tool_calls", ())]
 
 
 class Recorder:
@@ -60,7 +90,7 @@ class Recorder:
         self.chat, self._generate, self._filter = chat, generate, ResultFilter(spec, chat, prompt)
         self._max_result_characters = spec.environment.max_tool_result_tokens * MAX_CHARACTERS_PER_TOKEN
         self._max_turns, self._max_prompt_tokens = spec.environment.max_turns, spec.dataset.max_prompt_tokens
-        self._parts: list[EpisodePart] = []
+        self._parts: list[_Part] = []
         self._tokens_left = generate.max_tokens
         self._last: tuple[RenderedText, Completion, bool] | None = None
         """What the last turn followed, that turn, and whether its last token is part of its text."""
@@ -234,7 +264,7 @@ class Recorder:
 
     def _context(
         self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]
-    ) -> tuple[EpisodePart, RenderedText, list[Message]]:
+    ) -> tuple[_Part, RenderedText, list[Message]]:
         """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""
         continued = [part for part in self._parts if part.is_continued_by(messages, tools, variables)]
         part = max(reversed(continued), key=lambda candidate: len(candidate.messages), default=None)
@@ -244,7 +274,7 @@ class Recorder:
         if part and (context := self.chat.continuation(part.messages[-1], part.token_ids[-1], new, variables)):
             return part, context, new
         whole = [*(self._filter.apply(message, Events()) for message in messages[:num_known]), *new]  # counted before
-        return EpisodePart(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
+        return _Part(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
 
     def _truncated_at(self, stop: Sequence[str], drawn: Completion) -> Completion:
         """The tokens up to the one that completes a stop text, as if the server had stopped there."""

@@ -20,8 +20,19 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     Raises:
         ValueError: the user's code cannot be used. The message names the spec's field.
     """
-    environment, workers = spec.environment, _workers(spec)
+    environment, rollout = spec.environment, spec.rollout
     assert environment is not None
+    places = (rollout.fixed_concurrency or MOST_EPISODES) * rollout.data_parallel_size * rollout.replicas
+    workers = Forks(
+        hosted.prepare,
+        hosted.load,
+        environment,
+        size=environment.concurrency or min(places, MOST_EPISODES),
+        name="environment",
+        environment=credentials.environment((*credentials.job_variables(spec), *credentials.OF_THE_HUB)),
+        memory_gib=environment.worker_memory_gib,
+        memory_field="environment.workerMemoryGib",
+    )
     stack.push_async_callback(workers.close)
     field = "agent" if environment.agent else "class" if environment.class_ else "tools"
     name = environment.agent or environment.class_ or ", ".join(environment.tools)
@@ -43,19 +54,3 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
             "be reported",
         )
     return workers, description
-
-
-def _workers(spec: JobSpec) -> Forks:
-    environment, rollout = spec.environment, spec.rollout
-    assert environment is not None
-    places = (rollout.fixed_concurrency or MOST_EPISODES) * rollout.data_parallel_size * rollout.replicas
-    return Forks(
-        hosted.prepare,
-        hosted.load,
-        environment,
-        size=environment.concurrency or min(places, MOST_EPISODES),
-        name="environment",
-        environment=credentials.environment((*credentials.job_variables(spec), *credentials.OF_THE_HUB)),
-        memory_gib=environment.worker_memory_gib,
-        memory_field="environment.workerMemoryGib",
-    )

@@ -48,13 +48,10 @@ def family_of(response_template: Mapping[str, Any]) -> Family | None:
         (trl_templates.glm4moe_template, "<tool_call>", _parse_glm),
         (trl_templates.llama3_template, r"(?:<\|python_tag\|>\s*)?\{", _parse_llama3_json),
     ]
-    calls = response_template["fields"].get("tool_calls")
-    matching = (
-        Family(re.compile(start), read)
-        for template, start, read in families
-        if template["fields"]["tool_calls"] == calls
-    )
-    return next(matching, None)
+    for template, start, read in families:
+        if template["fields"]["tool_calls"] == response_template["fields"].get("tool_calls"):
+            return Family(re.compile(start), read)
+    return None
 
 
 def looks_like_call(text: str, tools: Tools) -> bool:
@@ -82,23 +79,23 @@ def with_declared_types(call: Call, tools: Tools) -> Call:
     """The call with 3 for "3" where the tool declares an integer, and likewise for the other types of JSON."""
     if not isinstance(call["arguments"], dict):
         return call
-    properties = _object(parameters_by_name(tools).get(call["name"], {}).get("properties"))
-    return call | {
-        "arguments": {
-            key: _to_declared_type(argument, properties.get(key)) for key, argument in call["arguments"].items()
-        }
-    }
+    schemas = _argument_schemas(call["name"], tools)
+    typed = {key: _to_declared_type(argument, schemas.get(key)) for key, argument in call["arguments"].items()}
+    return call | {"arguments": typed}
 
 
 def converted_arguments(calls: Sequence[Call], text: str) -> list[str]:
     """The name of each argument that the turn's text has in quotes, and that its tool gets as another type."""
-    arguments = [pair for call in calls for pair in _object(call["arguments"]).items()]
-    written, passed = (
-        Counter(_QUOTED_VALUE.findall(source)) for source in (text, json.dumps(calls, ensure_ascii=False))
+    not_texts = Counter(
+        k for call in calls for k, value in _object(call["arguments"]).items() if not isinstance(value, str)
     )
-    return list(
-        ((written - passed) & Counter(key for key, argument in arguments if not isinstance(argument, str))).elements()
-    )
+    written = Counter(_QUOTED_VALUE.findall(text))
+    passed = Counter(_QUOTED_VALUE.findall(json.dumps(calls, ensure_ascii=False)))
+    return list(((written - passed) & not_texts).elements())
+
+
+def _argument_schemas(name: str, tools: Tools) -> dict[str, Any]:
+    return _object(parameters_by_name(tools).get(name, {}).get("properties"))
 
 
 def _to_declared_type(value: Any, schema: Any) -> Any:
@@ -143,11 +140,9 @@ def _parse_glm(text: str, tools: Tools) -> list[Call]:
 
 def _typed_call(name: str, texts: dict[str, str], tools: Tools) -> Call:
     """A call with arguments typed by the tool's schema, because these formats write 7 and "7" alike."""
-    properties = _object(parameters_by_name(tools).get(name, {}).get("properties"))
-    arguments = {key: _parse_argument(text, _types(properties.get(key)) or {"string"}) for key, text in texts.items()}
-    nulls = {
-        key: None for key, text in texts.items() if text in _NULLS and _object(properties.get(key)).get("nullable")
-    }
+    schemas = _argument_schemas(name, tools)
+    arguments = {key: _parse_argument(text, _types(schemas.get(key)) or {"string"}) for key, text in texts.items()}
+    nulls = {key: None for key, text in texts.items() if text in _NULLS and _object(schemas.get(key)).get("nullable")}
     return {"name": name, "arguments": arguments | nulls}
 
 
