@@ -19,6 +19,7 @@ from gvm_tasks.images.placement import PlacedImage, TokensWithImages
 
 QWEN = ("qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "qwen3_5_moe")
 TYPES = (*QWEN, "gemma3", "idefics3")
+_FIELD = "spec.model.processorKwargs"
 _TOKENS_PER_TILE = "image_seq_len"
 """The one setting that belongs to Idefics3's processor itself."""
 
@@ -51,15 +52,10 @@ class ImageProcessor:
             ) from error
         supported = self._processor.valid_kwargs.__annotations__.keys() - {"do_pan_and_scan"}
         if unknown := sorted(settings.keys() - supported):
-            raise SpecError(
-                "spec.model.processorKwargs",
-                f"{unknown[0]} is not supported for {self.kind} models",
-                f"use some of {', '.join(sorted(supported))}",
-            )
+            fix = f"use some of {', '.join(sorted(supported))}"
+            raise SpecError(_FIELD, f"{unknown[0]} is not supported for {self.kind} models", fix)
         if self.kind in QWEN and "size" in settings:  # the model's own min_pixels and max_pixels would replace it
-            raise SpecError(
-                "spec.model.processorKwargs", "size is not supported for Qwen", "use min_pixels, max_pixels"
-            )
+            raise SpecError(_FIELD, "size is not supported for Qwen", "use min_pixels, max_pixels")
         if self.kind == "idefics3":
             self._check_tiles(tokens_per_tile or _processor_config(folder).get(_TOKENS_PER_TILE))
 
@@ -124,9 +120,7 @@ class ImageProcessor:
         if self.kind in QWEN:
             return placeholder * self.num_features(image)
         if self.kind == "gemma3":
-            start, end = (
-                _token(tokenizer, token_id) for token_id in (self.config.boi_token_id, self.config.eoi_token_id)
-            )
+            start, end = _token(tokenizer, self.config.boi_token_id), _token(tokenizer, self.config.eoi_token_id)
             return f"\n\n{start}{placeholder * self.num_features(image)}{end}\n\n"
         _, num_rows, num_columns = self._patches(image)
         edge, tile = "<fake_token_around_image>", placeholder * self._tile_features
@@ -141,17 +135,12 @@ class ImageProcessor:
         edge = self._processor.max_image_size["longest_edge"]
         step = self.config.vision_config.patch_size * self.config.scale_factor
         if edge % step:
-            raise SpecError("spec.model.processorKwargs", f"max_image_size is {edge}", f"give a multiple of {step}")
+            raise SpecError(_FIELD, f"max_image_size is {edge}", f"give a multiple of {step}")
         if self._processor.do_image_splitting and (size := self._processor.size["longest_edge"]) % edge:
-            raise SpecError(
-                "spec.model.processorKwargs", f"size is {size}", f"give a multiple of max_image_size, {edge}"
-            )
+            raise SpecError(_FIELD, f"size is {size}", f"give a multiple of max_image_size, {edge}")
         if num_tokens != self._tile_features:
-            raise SpecError(
-                "spec.model.processorKwargs",
-                f"a tile of {edge} pixels has {self._tile_features} tokens, not {num_tokens}",
-                f"set {_TOKENS_PER_TILE}: {self._tile_features}",
-            )
+            reason = f"a tile of {edge} pixels has {self._tile_features} tokens, not {num_tokens}"
+            raise SpecError(_FIELD, reason, f"set {_TOKENS_PER_TILE}: {self._tile_features}")
 
 
 def _processor_config(folder: str) -> dict[str, Any]:

@@ -24,16 +24,11 @@ def rendered_prompt(prompt: Prompt, problem: Problem, renderer: PromptRenderer) 
 
 def _rendered(prompts: Sequence[Prompt], problems: Sequence[Problem], renderer: PromptRenderer) -> list[Prompt]:
     texts = list(map(renderer.short_text, problems))
+    token_ids = renderer.prompt_tokens(problems, texts)
+    messages = [renderer.messages(problem) if renderer.is_chat else () for problem in problems]
     return [
-        replace(
-            prompt,
-            text=renderer.special.unmarked(text),
-            token_ids=tokens,
-            messages=renderer.messages(problem) if renderer.is_chat else (),
-        )
-        for prompt, problem, text, tokens in zip(
-            prompts, problems, texts, renderer.prompt_tokens(problems, texts), strict=True
-        )
+        replace(prompt, text=renderer.special.unmarked(text), token_ids=tokens, messages=chat)
+        for prompt, text, tokens, chat in zip(prompts, texts, token_ids, messages, strict=True)
     ]
 
 
@@ -99,10 +94,8 @@ class LazyPrompts(Sequence[Prompt]):
     def _remember(self, number: int, prompt: Prompt) -> None:
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
-            self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
-            self._num_tokens += (
-                sum(len(image.source) for image in prompt.images if isinstance(image.source, bytes)) // 32
-            )
+            image_bytes = sum(len(image.source) for image in prompt.images if isinstance(image.source, bytes))
+            self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + image_bytes // 32 + 16
 
 
 class JoinedPrompts(Sequence[Prompt]):

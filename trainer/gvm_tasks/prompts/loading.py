@@ -6,7 +6,7 @@ import json
 import logging
 from array import array
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -156,7 +156,11 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     warnings: dict[str, SpecProblem] = {}
     with_images: dict[str, int] = {}
     template_columns: dict[str, hashlib._Hash] = defaultdict(hashlib.sha256)
-    for batch in _checked_batches(problems, renderer):
+    for number, batch in enumerate(itertools.batched(problems, _BATCH, strict=False)):
+        if not renderer.is_chat:
+            problems.require_text(batch)
+        if number == 0:
+            renderer.check_chat_template(batch[0])
         warnings = check_conversations(batch, problems, renderer) | warnings
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
@@ -187,17 +191,6 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         warnings=tuple(warnings.values()),
         with_images=with_images,
     )
-
-
-def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[list[Problem]]:
-    remaining, is_first = iter(problems), True
-    while batch := list(itertools.islice(remaining, _BATCH)):
-        if not renderer.is_chat:
-            problems.require_text(batch)
-        if is_first:
-            renderer.check_chat_template(batch[0])
-            is_first = False
-        yield batch
 
 
 def check_conversations(

@@ -40,10 +40,6 @@ class PromptOrder:
         self._seed = seed
         self._removed = np.array(removed, np.int64)
         self._shuffle = shuffle
-        self._epoch = 0
-        self._position = 0
-        self._postponed: list[int] = []
-        self._order = np.arange(0)
         self._begin(epoch=0, postponed=[])
 
     def __len__(self) -> int:
@@ -52,11 +48,6 @@ class PromptOrder:
     def unused(self) -> list[int]:
         """The indices whose turn has never come, as they are counted with the removed ones."""
         return [] if self._epoch else self._order[self._position :].tolist()
-
-    @property
-    def epoch(self) -> int:
-        """The epoch of the next index, counted from 0."""
-        return self._epoch + (self._position == self._num_prompts)
 
     def draw(self, num: int) -> list[int]:
         """The next `num` indices, all different.
@@ -112,7 +103,6 @@ class PromptOrder:
         else:
             indices = np.arange(self._num_prompts)
         is_last = np.isin(indices, postponed)
-        self._epoch = epoch
+        self._epoch, self._position = epoch, 0
         self._postponed = list(postponed)
         self._order = np.concatenate([indices[~is_last], indices[is_last]])
-        self._position = 0

@@ -29,10 +29,9 @@ class PackedRows(Sequence[Row]):
         self._length = 0
         self._unpacked: tuple[int, list[Row]] = (-1, [])
         names: dict[str, None] = {}
-        remaining = iter(rows)
-        while block := list(itertools.islice(remaining, _BLOCK_ROWS)):
+        for block in itertools.batched(rows, _BLOCK_ROWS, strict=False):
             names |= dict.fromkeys(itertools.chain.from_iterable(block))
-            self._pack(block)
+            self._pack(list(block))
         self.columns = tuple(names)
         """The columns that any row has."""
 

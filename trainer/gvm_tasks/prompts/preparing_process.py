@@ -4,6 +4,7 @@ Rank 0 needs that lock for each kernel that it launches, and the other ranks wai
 pickles over a socket. The child ends when that closes, and so with a learner that is killed.
 """
 
+import itertools
 import pickle
 import socket
 import subprocess
@@ -74,10 +75,9 @@ def _serve(stream: BufferedRWPair) -> None:
     prompts = pickle.load(stream)
     while True:
         indices, computations = pickle.load(stream)
-        ascending, rendered = sorted(indices), dict[int, Prompt]()
+        rendered: dict[int, Prompt] = {}
         try:
-            for start in range(0, len(ascending), BATCH):
-                batch = ascending[start : start + BATCH]
+            for batch in itertools.batched(sorted(indices), BATCH, strict=False):
                 by_index = dict(zip(batch, prompts_at(prompts, batch), strict=True))
                 _send(stream, by_index)
                 rendered |= by_index

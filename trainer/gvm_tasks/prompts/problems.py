@@ -5,6 +5,7 @@ import json
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError, SpecProblem
@@ -313,6 +314,7 @@ class Problems:
 
     def remarks(self) -> Iterator[SpecProblem]:
         """What the user should know about the rows, after they have been iterated."""
+        about_rows = partial(SpecProblem, f"{self.field_name}.path")
         if self.num_unanswered:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
             first = self.rows.where(self.first_unanswered)
@@ -322,22 +324,16 @@ class Problems:
                 "if such a word is a real answer, offer it in promptTemplate" if self.markers else "",
             )
         if self.first_header:
-            yield SpecProblem(
-                f"{self.field_name}.path",
-                f"{self.rows.where(self.first_header)} repeats the header",
-                "remove such rows",
-            )
+            yield about_rows(f"{self.rows.where(self.first_header)} repeats the header", "remove such rows")
         if self.first_prefill:
-            yield SpecProblem(
-                f"{self.field_name}.path",
+            yield about_rows(
                 f"{self.rows.where(self.first_prefill)} ends with an assistant message, which the model reads and "
                 "continues",
                 "remove such messages if they are solutions",
             )
         if self.first_damage:
             number, command = self.first_damage
-            yield SpecProblem(
-                f"{self.field_name}.path",
+            yield about_rows(
                 f"{self.rows.where(number)} has a control character in place of the {command[:2]} of {command}, "
                 "because its backslash was read as an escape",
                 f"write \\{command} in JSON, and check the other rows",
@@ -349,8 +345,7 @@ class Problems:
         )
         yield from unseen_media(self.rows, field_name=self.field_name)
         if "enable_thinking" in self.rows.columns:
-            yield SpecProblem(
-                f"{self.field_name}.path",
+            yield about_rows(
                 "the column enable_thinking has no effect",
                 f"set spec.model.chatTemplateKwargs, or give the rows a column {VARIABLES_COLUMN} with "
                 '{"enable_thinking": false}',

@@ -50,8 +50,7 @@ def _drops_many(prompts: PromptSet) -> bool:
 
 def _needed(kept: LazyPrompts, num_dropped: int) -> int:
     numbers, measure = set(kept.numbers), Lengths(kept.renderer, _LONGEST).measure
-    dropped, lengths = (problem for problem in kept.problems if problem.number not in numbers), list[int]()
-    while batch := list(itertools.islice(dropped, _BATCH)):
-        lengths += measure(batch)
+    dropped = (problem for problem in kept.problems if problem.number not in numbers)
+    lengths = [length for batch in itertools.batched(dropped, _BATCH, strict=False) for length in measure(batch)]
     may_drop = (len(numbers) + num_dropped) * _MOST_PERCENT // 100
     return sorted(lengths, reverse=True)[may_drop] + kept.renderer.num_repeated

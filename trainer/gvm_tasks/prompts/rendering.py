@@ -262,10 +262,8 @@ class PromptRenderer:
     def _with_placeholders(self, message: Message) -> Message:
         if self._images is None:
             return message
-        return {
-            **message,
-            "content": message["content"].replace(IMAGE_MARK, self._images.template_placeholder(self._tokenizer)),
-        }
+        placeholder = self._images.template_placeholder(self._tokenizer)
+        return message | {"content": message["content"].replace(IMAGE_MARK, placeholder)}
 
     def _remove_repeated_bos(self) -> int:
         bos = "".join(self._tokenizer.convert_ids_to_tokens(self._before)) or str(self._tokenizer.bos_token or "")

@@ -138,28 +138,19 @@ class Rows:
     def remarks_on_files(self, *, field: str, known: Collection[Path] = ()) -> list[SpecProblem]:
         """Warnings about files that seem damaged, are left out and not `known`, or seem to belong to another split."""
         folder = Path(self.source).expanduser()
-        warnings = [SpecProblem(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
+        remarks = [SpecProblem(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
         if left_out := [file for file in self.left_out if file.resolve() not in known]:
-            first = self.files[0][0]
+            first, fix = self.files[0][0], ""
             is_related = any(format_of(file) and file.name.startswith(first.stem) for file in left_out)
-            fix = f"to read them too, rename {first.name} to {first.stem}-0{first.suffix}"
-            warnings.append(
-                SpecProblem(
-                    f"{field}.path",
-                    f"files of {self.source!r} that are left out: {format_file_names(left_out, folder)}",
-                    fix if is_related and len(self.files) == 1 and first.stem.isalpha() else "",
-                )
-            )
+            if is_related and len(self.files) == 1 and first.stem.isalpha():
+                fix = f"to read them too, rename {first.name} to {first.stem}-0{first.suffix}"
+            reason = f"files of {self.source!r} that are left out: {format_file_names(left_out, folder)}"
+            remarks.append(SpecProblem(f"{field}.path", reason, fix))
         for_tests = [file for file, _ in self.files if FOR_TESTS.match(str(file.relative_to(folder)))]
         if 0 < len(for_tests) < len(self.files):
-            warnings.append(
-                SpecProblem(
-                    f"{field}.path",
-                    f"{format_file_names(for_tests, folder)} is read with the other files of {self.source!r}",
-                    "if it is another split, name it like test.jsonl",
-                )
-            )
-        return warnings
+            reason = f"{format_file_names(for_tests, folder)} is read with the other files of {self.source!r}"
+            remarks.append(SpecProblem(f"{field}.path", reason, "if it is another split, name it like test.jsonl"))
+        return remarks
 
     def _require_unique(self, column: str, *, field: str) -> None:
         hashes = np.fromiter((hash(self.text(number, column)) for number in self.numbers), np.int64, len(self.rows))

@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import itertools
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -65,9 +66,8 @@ class UpcomingPrompts:
             process.close()
 
     async def _prepare(self, indices: list[int]) -> list[Prompt]:
-        ascending, rendered = sorted(indices), dict[int, Prompt]()  # neighbouring rows are unpacked together
-        for start in range(0, len(ascending), BATCH):
-            batch = ascending[start : start + BATCH]
+        rendered: dict[int, Prompt] = {}
+        for batch in itertools.batched(sorted(indices), BATCH, strict=False):  # neighbours are unpacked together
             rendered.update(zip(batch, await asyncio.to_thread(prompts_at, self._prompts, batch), strict=True))
         prompts = [rendered[index] for index in indices]
         for function in self._anticipated():

@@ -39,7 +39,7 @@ def test_no_draw_repeats_a_prompt_and_every_epoch_holds_each_once(
         block = order.draw(min(num, num_prompts))
         assert len(set(block)) == len(block) == min(num, num_prompts)
         drawn += block
-        assert order.epoch == len(drawn) // num_prompts
+        assert order.state()["epoch"] * num_prompts + order.state()["position"] == len(drawn)
     for start in range(0, len(drawn), num_prompts):
         assert max(Counter(drawn[start : start + num_prompts]).values()) == 1
 

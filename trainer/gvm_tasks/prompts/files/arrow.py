@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 
 from gvm_api.limits import parse_json
 from gvm_tasks.prompts.cells import Padded, Row
-from gvm_tasks.prompts.files.callbacks import Opener
+from gvm_tasks.prompts.files import Opener
 
 Convert = Callable[[Any], Any]
 _BATCH_ROWS = 1024
@@ -94,14 +94,9 @@ def _converter(kind: pa.DataType, feature: Any) -> Convert | None:
         convert_value = _converter(kind.item_type, None)
         return (lambda value: _convert_entries(dict.fromkeys(value, convert_value), value)) if convert_value else None
     if hasattr(kind, "value_type"):  # every kind of list
-        convert_element = _converter(
-            kind.value_type, feature[0] if isinstance(feature, list) else declared.get("feature")
-        )
-        return (
-            (lambda values: [None if value is None else convert_element(value) for value in values])
-            if convert_element
-            else None
-        )
+        inner = feature[0] if isinstance(feature, list) else declared.get("feature")
+        if convert := _converter(kind.value_type, inner):
+            return lambda values: [None if value is None else convert(value) for value in values]
     return None
 
 

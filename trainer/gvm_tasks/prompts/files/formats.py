@@ -17,8 +17,8 @@ import pyarrow as pa
 
 from gvm_api.errors import SpecError
 from gvm_tasks.prompts.cells import Row
+from gvm_tasks.prompts.files import Opener
 from gvm_tasks.prompts.files.arrow import read_arrow, read_parquet
-from gvm_tasks.prompts.files.callbacks import Opener
 from gvm_tasks.prompts.files.json_text import read_json
 from gvm_tasks.prompts.files.tables import read_table
 

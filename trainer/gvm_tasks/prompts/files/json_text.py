@@ -10,7 +10,7 @@ from gvm_api.errors import SpecError
 from gvm_api.limits import MAX_LINE_LENGTH, TOO_DEEP, is_too_deep, parse_json
 from gvm_api.text import as_lines, look_ahead, read_pieces
 from gvm_tasks.prompts.cells import Row, WrittenFloat, WrittenInt
-from gvm_tasks.prompts.files.callbacks import OnLine
+from gvm_tasks.prompts.files import OnLine
 
 _CONSTANTS = {"NaN": None, "Infinity": "Infinity", "-Infinity": "-Infinity"}
 _DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=_CONSTANTS.get)

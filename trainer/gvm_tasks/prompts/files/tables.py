@@ -13,7 +13,7 @@ from gvm_api.errors import SpecError
 from gvm_api.limits import MAX_LINE_LENGTH
 from gvm_api.text import look_ahead, read_lines
 from gvm_tasks.prompts.cells import Row, folded
-from gvm_tasks.prompts.files.callbacks import OnLine, Opener
+from gvm_tasks.prompts.files import OnLine, Opener
 
 _FIRST_ROWS, _FIRST_CHARACTERS = 20, 2**17
 _EXCEL_HINT = re.compile(r'\s*"?sep=(.?)"?[^\w\r\n]*(?:\r\n?|\n)', re.IGNORECASE)
