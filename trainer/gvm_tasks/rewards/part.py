@@ -48,7 +48,7 @@ class Part:
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
         self._service = Service(concurrency=concurrency, is_remote=spec.type == "http")
         self._retries = spec.retries if spec.type == "http" else 0
-        self._services, self._concurrency = services, concurrency
+        self._services, self._concurrency, self._proves_failures = services, concurrency, services is not None
         self._seconds = spec.seconds + (_GRACE_SECONDS if spec.type == "http" else 0.0)
         if spec.type == "environment":
             return
@@ -163,10 +163,6 @@ class Part:
             return self._limited(Score(*await self._judge(Response(completion, answer, context))))
         except CallError as error:
             return error
-
-    @property
-    def _proves_failures(self) -> bool:
-        return self._services is not None
 
     async def _judge(self, response: Response) -> Any:
         """`_call`. A failure only counts against the response if it recurs after a control has worked."""

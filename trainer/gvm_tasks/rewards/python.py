@@ -45,9 +45,8 @@ class PythonReward:
         self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
         self._parameters = Parameters(self._function, self._arguments)
         convention = self._convention(signature)
-        if callable(
-            product := self._call_factory(may_be_reward=convention is not None and not inspect.isclass(self._function))
-        ):
+        may_be_reward = convention is not None and not inspect.isclass(self._function)
+        if callable(product := self._call_factory(may_be_reward=may_be_reward)):
             self._function, self._arguments, self._parameters = product, {}, Parameters(product)
             convention = self._convention(signature)
         if convention is None:
@@ -89,13 +88,21 @@ class PythonReward:
 
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
-        steps = self._score(completion, answer, context)
-        return steps if self.is_async else _run_without_loop(steps)
+        return self._run(self._score(completion, answer, context))
 
     def group(self, responses: Sequence[Response]) -> Any:
         """Score several completions in one call of a function for TRL. See `TrlCall.scores`."""
-        steps = self._call_trl(responses)
-        return steps if self.is_async else _run_without_loop(steps)
+        return self._run(self._call_trl(responses))
+
+    def _run(self, steps: Coroutine[Any, Any, Any]) -> Any:
+        """The steps themselves if the function is async. A plain one must be free to start an event loop of its own."""
+        if self.is_async:
+            return steps
+        try:
+            steps.send(None)
+        except StopIteration as end:
+            return end.value
+        raise AssertionError("only async functions are awaited")
 
     async def _score(self, completion: str, answer: Any, context: Context) -> Any:
         if self.convention.kind == "trl":
@@ -194,15 +201,6 @@ class PythonReward:
             f"{name}(completions, **kwargs) or verl's {name}(data_source, solution_str, ground_truth, extra_info), or "
             f"set {self._field}.signature, and name other parameters like the row's columns",
         )
-
-
-def _run_without_loop(steps: Coroutine[Any, Any, Any]) -> Any:
-    """The result of a coroutine that never waits. A plain function must be free to start an event loop of its own."""
-    try:
-        steps.send(None)
-    except StopIteration as end:
-        return end.value
-    raise AssertionError("only async functions are awaited")
 
 
 def _numeric_answer(answer: Any, row: Mapping[str, Any]) -> float | None:

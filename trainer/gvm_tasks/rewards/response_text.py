@@ -1,11 +1,12 @@
 """Turns sampled tokens into the text that a reward sees and that the run records."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
-from tokenizers.decoders import DecodeStream
+from numpy.typing import ArrayLike
+from tokenizers.decoders import ByteLevel, DecodeStream
 
 from gvm_api.spec import RewardSpec
 from gvm_tasks.datatypes.frame import Frame
@@ -13,7 +14,6 @@ from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import TokenIds
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.stop_texts import from_stop
-from gvm_tasks.rewards.token_bytes import TokenBytes
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -22,6 +22,10 @@ _LONGEST_CHARACTER = 64
 """Number of tokens without text after which no character will come of them. Emoji take up to some 30 bytes."""
 _MOST_TAGS = 2
 """Each special token that is shown costs another pass over the text before it."""
+_PRINTABLE = [*range(0x21, 0x7F), *range(0xA1, 0xAD), *range(0xAE, 0x100)]
+_BYTES = {0x100 + at: byte for at, byte in enumerate(sorted({*range(0x100)} - {*_PRINTABLE}))}
+"""Such vocabularies write printable bytes as in Latin-1, and the others as the characters that follow it."""
+_ALPHABET = frozenset(map(chr, [*_PRINTABLE, *_BYTES]))
 
 
 class ResponseText:
@@ -50,7 +54,7 @@ class ResponseText:
         self._channel_marks = [
             n for n, text in self._shown.items() if text in thinking.CHANNEL_MARKS and reward.skip_special_tokens
         ]
-        self._bytes = TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))
+        self._bytes = _TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))
 
     def read(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> tuple[str, Frame]:
         """The text of a response, and its frame. Unless it was cut off, its last token is the one that ended it."""
@@ -158,3 +162,32 @@ class ResponseText:
         end = token_ids[-1 - max(len(stop.encode()) for stop in self._stop) :]  # a token has at least one byte
         text = self._tokenizer.decode(end.tolist(), skip_special_tokens=False, clean_up_tokenization_spaces=False)
         return any(stop in text for stop in self._stop)
+
+
+class _TokenBytes:
+    """Decodes a byte-level vocabulary by looking up each token's bytes, which is faster than the tokenizer.
+
+    IDs beyond the vocabulary have none.
+    """
+
+    def __init__(self, pieces: Mapping[int, bytes]) -> None:
+        self._pieces = np.full(max(pieces) + 2, b"", dtype=object)
+        for number, piece in pieces.items():
+            self._pieces[number] = piece
+
+    @classmethod
+    def of(cls, tokenizer: PreTrainedTokenizerBase, special: Mapping[int, str]) -> Self | None:
+        """The table of a tokenizer, with these texts for its special tokens. None if it is of another kind."""
+        backend = getattr(tokenizer, "backend_tokenizer", None)
+        if backend is None or not isinstance(backend.decoder, ByteLevel):
+            return None
+        pieces = {
+            number: token.translate(_BYTES).encode("latin-1") if _ALPHABET.issuperset(token) else token.encode()
+            for token, number in backend.get_vocab().items()
+        }
+        return cls(pieces | {number: text.encode() for number, text in special.items()})
+
+    def decode(self, token_ids: ArrayLike) -> str:
+        """The text, with U+FFFD wherever it is not valid UTF-8."""
+        pieces = self._pieces.take(np.asarray(token_ids, np.intp), mode="clip")
+        return b"".join(pieces.tolist()).decode(errors="replace")

@@ -52,9 +52,8 @@ def as_metrics(entries: Mapping[Any, Any]) -> dict[str, float]:
     """The entries that are numbers. Others, such as the answer that a function found, have no mean."""
     metrics: dict[str, float] = {}
     for name, value in itertools.islice(entries.items(), 1000):
-        with suppress(
-            CallError, TypeError, ValueError, OverflowError, RuntimeError
-        ):  # the last four: arrays, huge ints
+        # The last four come from arrays and huge integers.
+        with suppress(CallError, TypeError, ValueError, OverflowError, RuntimeError):
             if len(metrics) < MOST_METRICS and _METRIC_NAME.fullmatch(name):
                 metrics[name] = as_number(value)
     return metrics

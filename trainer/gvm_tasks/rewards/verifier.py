@@ -53,11 +53,6 @@ class Verdict:
         assert (self.reward is None) == (self.outcome in ("timeout", "error", None)), "a judged sample has a reward"
 
 
-def cut_off_reward(own: float | None) -> float:
-    """What `requireFinished` makes of a reward. Where wrong answers get -1, a flat 0 would teach never to finish."""
-    return min(own or 0.0, 0.0)
-
-
 class Verifier:
     r"""The `Reward` of a run. Each part has `reward.workers` processes, and users' code is only imported there.
 
@@ -211,15 +206,13 @@ class Verifier:
 
     def _if_finished(self, rollout: Rollout, verdict: Verdict) -> Verdict:
         if self.spec.require_finished and rollout.finish_reason != "stop":
-            return replace(verdict, reward=cut_off_reward(verdict.reward), outcome="rejected", message="")
+            reward = min(verdict.reward or 0.0, 0.0)  # where wrong answers get -1, a flat 0 would teach never to finish
+            return replace(verdict, reward=reward, outcome="rejected", message="")
         return verdict
 
     async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
-        parts = enumerate(self.spec.resolved_parts)
-        self._parts = {
-            part_spec.name: Part(self.spec, at, hidden, services, is_watched=self._is_watched)
-            for at, part_spec in parts
-        }
+        for at, spec in enumerate(self.spec.resolved_parts):
+            self._parts[spec.name] = Part(self.spec, at, hidden, services, is_watched=self._is_watched)
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
         self.inputs = "; ".join(info.inputs for info in infos if info.inputs)
@@ -244,20 +237,16 @@ class Verifier:
         return [self._verdict(parts, results) for results in zip(*by_part, strict=True)]
 
     def _verdict(self, parts: Sequence[Part], results: Sequence[Score | CallError]) -> Verdict:
-        scores = {
-            part.spec.name: result for part, result in zip(parts, results, strict=True) if isinstance(result, Score)
-        }
+        outcomes = list(zip(parts, results, strict=True))
+        scores = {part.spec.name: result for part, result in outcomes if isinstance(result, Score)}
         values = {name: score.value for name, score in scores.items() if score.value is not None}
-        if self.spec.parts:
-            metrics = {
-                f"{name}/{key}": metric for name, score in scores.items() for key, metric in score.metrics.items()
-            }
-            verdict = partial(Verdict, parts=values, metrics=metrics)
-        else:
-            verdict = partial(Verdict, metrics={k: metric for s in scores.values() for k, metric in s.metrics.items()})
-        if failed := [
-            (part, error) for part, error in zip(parts, results, strict=True) if isinstance(error, CallError)
-        ]:
+        metrics = {
+            f"{name}/{key}" if self.spec.parts else key: metric
+            for name, score in scores.items()
+            for key, metric in score.metrics.items()
+        }
+        verdict = partial(Verdict, parts=values if self.spec.parts else {}, metrics=metrics)
+        if failed := [(part, result) for part, result in outcomes if isinstance(result, CallError)]:
             part, error = failed[0]
             verdict = partial(verdict, message=f"{part.label} {error}", cause=error.cause)
             has_penalty = self.spec.failure_reward is not None and all(error.is_due_to_response for _, error in failed)

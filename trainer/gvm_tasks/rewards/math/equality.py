@@ -168,13 +168,9 @@ def _names_a_value(side: Node, value: Node) -> bool:
 
 
 def _rename_variables(term: Formula) -> Formula:
-    return (
-        (term[0], *map(_rename_variables, term[1:]))
-        if isinstance(term, tuple)
-        else f"{term}*"
-        if variables(term)
-        else term
-    )
+    if isinstance(term, tuple):
+        return (term[0], *map(_rename_variables, term[1:]))
+    return f"{term}*" if variables(term) else term
 
 
 def _is_same_approximation(gold: Node, given: Node) -> bool:

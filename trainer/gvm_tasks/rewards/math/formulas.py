@@ -56,11 +56,7 @@ def parse_formula(text: str) -> Formula:
 
 class _Parser:
     def __init__(self, text: str) -> None:
-        self._ahead: list[str] = [
-            "",
-            "",
-            *(token for token in reversed(_TOKEN.findall(text)) if token != IMPLICIT_TIMES),
-        ]
+        self._ahead: list[str] = ["", "", *(token for token in _TOKEN.findall(text)[::-1] if token != IMPLICIT_TIMES)]
         self._closing: list[str] = []
         self._degree: Formula = Fraction(1)  # outside of functions, 90° - x is 90 - x
 

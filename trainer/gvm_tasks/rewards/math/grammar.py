@@ -117,17 +117,14 @@ def _value(text: str) -> Node:
 def _split(kind: str, text: str, separator: str) -> Node | None:
     """The parts between the separators that are outside all brackets. None without any."""
     depths, parts, start = _depths(text), list[Node](), 0
-    separators = [match for match in re.finditer(separator, text) if depths[match.start()] == 0]
-    for end, after in [*(match.span() for match in separators), (len(text), 0)] if separators else ():
+    if not (separators := [match for match in re.finditer(separator, text) if depths[match.start()] == 0]):
+        return None
+    for end, after in [*(match.span() for match in separators), (len(text), 0)]:
         side, start = text[start:end].strip(), after
         is_name = kind in ("equation", "rounded") and _NAME.fullmatch(side)
         part = (parse(side) or Node("name", side, signs=(side,))) if is_name else _node(side)
         parts += part.parts if kind == "list" and "±" in part.signs else [part]
-    return (
-        Node(kind, text, tuple(parts), tuple(match[match.lastindex or 0] for match in separators))
-        if separators
-        else None
-    )
+    return Node(kind, text, tuple(parts), tuple(match[match.lastindex or 0] for match in separators))
 
 
 def _depths(text: str) -> list[int]:

@@ -1,10 +1,12 @@
 """Separates a value from its unit, and decides whether two units agree. Nothing is converted."""
 
 import re
+import tomllib
+from functools import cache
+from pathlib import Path
 
 from gvm_tasks.rewards.math.formulas import FUNCTIONS, WORD
 from gvm_tasks.rewards.math.tex import MULTIPLES
-from gvm_tasks.rewards.math.unit_names import is_unit_name
 
 CHANGES_VALUE = re.compile(
     rf"(?i)\b(?:(?:{'|'.join(MULTIPLES)}|lakh|crore|(?<!\()dozen)s?|tens|half(?!-)|halves|squared|cubed|factorial"
@@ -71,6 +73,7 @@ _NO_UNIT_WORD = re.compile(rf"(?i)\b(?:{_NO_UNIT})\b")
 _KNOWN = re.compile(
     rf".*?(?<![\w'])(?:(?:{_LISTED})(?:e?s)?(?!\w).*|{_PLURAL}(?:[\W\d]*|/\w+\W*|\W+(?:{_AFTER_PLURAL})\b.*))|{_PRIMES}"
 )
+_PREPOSITION = re.compile(r"(?<=\w) (?:of|pro|am|im|de|di|al|par|por|в|за|на) (?=\w)")
 
 
 def split_unit(text: str) -> tuple[str, str]:
@@ -80,7 +83,7 @@ def split_unit(text: str) -> tuple[str, str]:
     if currency := _CURRENCY.match(text):
         value, unit = split_unit(text[currency.end() :])
         return (text, "") if re.search(r"\b[KMB]\b", unit) else (currency[1] + value, f"{currency[2]} {unit}")
-    if (foreign := _FOREIGN_WORDS.fullmatch(text)) and is_unit_name(foreign[2]):
+    if (foreign := _FOREIGN_WORDS.fullmatch(text)) and _is_unit_name(foreign[2]):
         return foreign[1], foreign[2]
     match = next(filter(None, (re.fullmatch(pattern, text) for pattern in _UNITS_AFTER)), None)
     if not match or CHANGES_VALUE.search(text) or _ALTERNATIVE.search(text):
@@ -94,7 +97,28 @@ def is_known(unit: str, value: str) -> bool:
     is_spelt = (value, unit.strip("{( )}")) in ((str(number), word) for number, word in enumerate(_NUMBERS))
     if not unit or is_spelt:
         return True
-    return not _NO_UNIT_WORD.search(unit) and (bool(_KNOWN.fullmatch(unit)) or is_unit_name(unit))
+    return not _NO_UNIT_WORD.search(unit) and (bool(_KNOWN.fullmatch(unit)) or _is_unit_name(unit))
+
+
+def _is_unit_name(text: str) -> bool:
+    """Whether all of its words are in unit_names.toml, apart from prepositions as in "Stunden pro Tag".
+
+    That file has rarer units, and those of other languages. An unlisted word is no unit, as it may change the value.
+    """
+    text = _PREPOSITION.sub(" ", text)
+    words = re.split(r"[\s./*-]+", re.sub(r"\^\{-?\d\}|[{}()]", " ", text).strip(" ."))
+    is_multiple = len(words) > 1 and words[0] in ("M", "G")  # 5 M CHF
+    return not is_multiple and all(map(_names().fullmatch, words))
+
+
+@cache
+def _names() -> re.Pattern[str]:
+    lists = tomllib.loads(Path(__file__).with_name("unit_names.toml").read_text(encoding="utf-8"))
+    prefixed, symbols, names = (
+        "|".join(entries.split())
+        for entries in (lists["prefixed"], lists["symbols"], " ".join(lists["names"].values()))
+    )
+    return re.compile(f"[fpnµumcdhkMGTP]?(?:{prefixed})|{symbols}|(?i:{names})")
 
 
 def is_same_unit(first: str, second: str) -> bool:
