@@ -164,8 +164,7 @@ class Selector:
             part.load(folder)
 
     def _parts(self) -> list[UniformEstimates | RewardSpread | GroupPredictor]:
-        parts = (self._uniform, self._spread, self._predictor if self._tokenise else None)
-        return [part for part in parts if part is not None]
+        return [self._uniform, self._spread, *([self._predictor] if self._tokenise else [])]
 
     def _predict(self, candidates: list[int]) -> Choice:
         choice = Choice(candidates)

@@ -227,9 +227,8 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 f"train_dataset: its prompts or their order differ from those of {checkpoint}; restore them, or delete "
                 f"{file} to estimate their acceptance rates from the start"
             )
-        changed = [name for name, value in self._acceptance.options.items() if state.get(name, value) != value]
-        if "accept_threshold" in changed:
-            changed.remove("accept_threshold")
+        accept_by = self._acceptance.options["accept_by"]
+        changed = [] if state.get("accept_by", accept_by) == accept_by else ["accept_by"]
         if not np.array_equal(state["known"], self._known_results):
             changed.append("known_rates")
         for name in changed:

@@ -5,14 +5,11 @@ vLLM's own `--api-key` leaves the routes open that replace weights and call into
 
 import hmac
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from starlette.responses import PlainTextResponse
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from gvm_api import env
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
 
 OPEN_PATHS = ("/health", "/metrics")
 """For the kubelet and Prometheus, which have no token."""

@@ -6,12 +6,9 @@ The kubelet has no token, so the answer is only a status.
 
 import logging
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from starlette.responses import Response
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 logger = logging.getLogger(__name__)
 

@@ -4,15 +4,18 @@ Registers the weight-transfer engines and our variants of models by name, so tha
 of them do not load them.
 """
 
-from functools import partial
+import logging
+from functools import cache, partial
 from importlib import import_module
 from importlib.util import find_spec
 from types import ModuleType, SimpleNamespace
+from typing import Any
 
 from gvm_host.tokenizer_file import read_tokenizer
 from gvm_vllm.private_names import replace
-from gvm_vllm.recurrent_states import cache_only_between_chunks
 from gvm_vllm.without_torchvision import use_pillow
+
+logger = logging.getLogger(__name__)
 
 _MODELS = {
     "gemma3": "Gemma3ForConditionalGeneration",
@@ -39,7 +42,7 @@ def register() -> None:
 
     use_pillow()
     follow_tokenizer_files()
-    cache_only_between_chunks()
+    _cache_only_between_chunks()
     setattr(WorkerBase, WORKER_METHOD, of_worker)  # --worker-extension-cls stays the user's
     for module, model in _MODELS.items():
         ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")
@@ -69,3 +72,22 @@ def follow_tokenizer_files() -> None:
 
     load = partial(read_tokenizer, auto=AutoTokenizer, generic=PreTrainedTokenizerFast)
     replace(hf, "AutoTokenizer", SimpleNamespace(from_pretrained=load))
+
+
+@cache  # the plugin is registered more than once
+def _cache_only_between_chunks() -> None:
+    """Let vLLM serve models with state-space layers or linear attention without chunked prefill, as on CPUs.
+
+    vLLM can only cache their states between chunks, and refuses to start if prefix caching is on without those.
+    """
+    from vllm.model_executor.models.config import MambaModelConfig
+
+    verify = MambaModelConfig.verify_and_update_config
+
+    def verify_without_caching(config: Any) -> None:
+        if config.cache_config.enable_prefix_caching and not config.scheduler_config.enable_chunked_prefill:
+            logger.info("prefix caching is off, because this model's states need chunked prefill to be cached")
+            config.cache_config.enable_prefix_caching = False
+        verify(config)
+
+    MambaModelConfig.verify_and_update_config = staticmethod(verify_without_caching)

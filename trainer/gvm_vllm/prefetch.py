@@ -13,10 +13,10 @@ import errno
 import logging
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from gvm_host.file_server import FileServer
 from gvm_vllm.shards import (
@@ -28,9 +28,6 @@ from gvm_vllm.shards import (
     shared_folder,
     stop_sharing,
 )
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
 
 logger = logging.getLogger(__name__)
 

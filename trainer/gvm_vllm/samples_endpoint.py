@@ -8,11 +8,12 @@ strings, and the engine's output is kept as plain lists until the row is finishe
 """
 
 import asyncio
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from uuid import uuid4
 
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, PlainTextResponse
+from starlette.types import ASGIApp, Receive, Scope, Send
 from vllm.exceptions import RetryableRequestError, VLLMClientError
 from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
@@ -36,7 +37,6 @@ from gvm_vllm.samples_wire import (
 from gvm_vllm.served_adapter import policy_adapter
 
 if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
     from vllm.engine.protocol import EngineClient
     from vllm.outputs import CompletionOutput
 
@@ -70,13 +70,13 @@ class SamplesEndpoint:
         engine: EngineClient = scope["app"].state.engine_client
         try:
             options = read_options(scope["query_string"])
-            call = read_call(await _read_body(receive), engine.model_config)
+            call = read_call(await _read_body(Request(scope, receive)), engine.model_config)
             params = [_sampling_params(call, row) for row in range(len(call.rows))]
         except (BadCallError, VLLMClientError) as error:
             line = " ".join(str(error).split())
             await PlainTextResponse(f"{line}\n", status_code=400)(scope, receive, send)
             return
-        except ConnectionResetError:
+        except ClientDisconnect:
             return
         await _Answer(engine, call, options, params, policy_adapter(scope["app"].state)).stream(receive, send)
 
@@ -100,7 +100,7 @@ class _Answer:
         self._asking = asyncio.Lock()  # one row at a time asks whether the engine is paused
         self._name = f"gvm-{uuid4().hex[:16]}"
         # There is at most one line per row, and the number of rows is limited, so a slow client only affects itself.
-        self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self._lines: asyncio.Queue[bytes] = asyncio.Queue()
 
     async def stream(self, receive: Receive, send: Send) -> None:
         tasks = [asyncio.create_task(self._draw(row)) for row in range(len(self._call.rows))]
@@ -112,30 +112,23 @@ class _Answer:
             await send({"type": "http.response.start", "status": 200, "headers": headers})
             num_left = len(self._call.rows)
             while num_left:
-                lines = await self._next_lines()
-                if lines is None:
-                    return
+                lines = [await self._lines.get()]
+                lines += (self._lines.get_nowait() for _ in range(self._lines.qsize()))
                 num_left -= len(lines) - lines.count(_ALIVE)
                 await send({"type": "http.response.body", "body": b"".join(lines), "more_body": True})
             await send({"type": "http.response.body", "body": write_line(EndLine(len(self._call.rows)))})
+        except asyncio.QueueShutDown:  # the client has disconnected
+            return
         finally:
-            await _cancel([*tasks, *self._inputs.tasks.values()])
-
-    async def _next_lines(self) -> list[bytes] | None:
-        """All finished lines, at least one. None if the client has disconnected."""
-        line = await self._lines.get()
-        lines = []
-        while line is not None:
-            lines.append(line)
-            if self._lines.empty():
-                return lines
-            line = self._lines.get_nowait()
-        return None
+            tasks += self._inputs.tasks.values()
+            for task in tasks:
+                task.cancel()  # which aborts its row in the engine
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _watch(self, receive: Receive) -> None:
         while (await receive())["type"] != "http.disconnect":
             pass
-        self._lines.put_nowait(None)
+        self._lines.shutdown(immediate=True)
 
     async def _send_heartbeats(self, seconds: float) -> None:
         """Tell the client that the engine is working, because its rows may wait long behind those of other calls."""
@@ -217,28 +210,11 @@ def _sampling_params(call: Call, row: int) -> SamplingParams:
     )
 
 
-async def _read_body(receive: Receive) -> bytes:
-    """Read the request's body.
-
-    Raises BadCallError if it is too long, and ConnectionResetError if the client disconnects while sending it.
-    """
-    chunks, num_bytes, more = [], 0, True
-    while more:
-        message = await receive()
-        if message["type"] == "http.disconnect":
-            raise ConnectionResetError("the client went away before its call was read")
-        chunk = message.get("body", b"")
-        num_bytes += len(chunk)
-        if num_bytes > MAX_BODY_BYTES:
+async def _read_body(request: Request) -> bytes:
+    """Raises BadCallError if it is too long, and ClientDisconnect."""
+    body = bytearray()
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > MAX_BODY_BYTES:
             raise BadCallError(f"the call is longer than {MAX_BODY_BYTES} bytes: ask for fewer rows at a time")
-        chunks.append(chunk)
-        more = message.get("more_body", False)
-    return b"".join(chunks)
-
-
-async def _cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
-    """Cancel the tasks, which aborts their rows in the engine."""
-    tasks = list(tasks)
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    return bytes(body)

@@ -11,19 +11,17 @@ import json
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import torch
 from safetensors.torch import save
+from starlette.types import ASGIApp, Receive, Scope, Send
 from torch import Tensor
 from vllm.lora.request import LoRARequest
 
 from gvm_api import env
 from gvm_vllm.fingerprints import Fingerprints, fingerprint
 from gvm_vllm.shards import WeightsRejectedError
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
 
 _ID = 1_000_000
 """vLLM counts from 1 for the adapters of its warm-up, and for those that users load."""

@@ -4,10 +4,7 @@ When vLLM shuts down, or has lost its engine, requests that still need the engin
 without a limit, and neither answer nor exit.
 """
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 GRACE_SECONDS = 3
 
