@@ -24,7 +24,7 @@ _MOST_TAGS = 2
 """Each special token that is shown costs another pass over the text before it."""
 _PRINTABLE = [*range(0x21, 0x7F), *range(0xA1, 0xAD), *range(0xAE, 0x100)]
 _BYTES = {0x100 + at: byte for at, byte in enumerate(sorted({*range(0x100)} - {*_PRINTABLE}))}
-"""Such vocabularies write printable bytes as in Latin-1, and the others as the characters that follow it."""
+"""Byte-level vocabularies write printable bytes as in Latin-1, and the others as the characters that follow it."""
 _ALPHABET = frozenset(map(chr, [*_PRINTABLE, *_BYTES]))
 
 
