@@ -3,10 +3,9 @@
 from dataclasses import dataclass
 from typing import Literal
 
-Kind = Literal["counter", "gauge", "histogram"]
-
 JOB = ("namespace", "job")
 """Labels that identify the training job; every metric of an allocator or a learner has them."""
+PROCESS = ()
 
 STAGES = ("pilot", "main", "evaluate")
 """Stages in which the servers generate samples."""
@@ -20,14 +19,10 @@ DIFFICULTY_BOUNDS = tuple(float(name.partition("-")[0]) for name in DIFFICULTIES
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Family:
-    """One metric. A counter's name ends in `_total`.
-
-    Example:
-        Family(name="gvm_accuracy", kind="gauge", unit="1", meaning="Held-out accuracy.", labels=(*JOB, "set"))
-    """
+    """One metric, as `gauge`, `counter` and `histogram` declare it."""
 
     name: str
-    kind: Kind
+    kind: Literal["counter", "gauge", "histogram"]
     unit: str
     """Unit of the value: seconds, bytes, tokens, samples, nats, …; 1 for shares and plain counts."""
     meaning: str
@@ -38,11 +33,18 @@ class Family:
     """The key of metrics.jsonl that the metric shows, if there is one."""
 
 
-def of_job(name: str, kind: Kind, unit: str, meaning: str, *more: str, buckets: tuple[float, ...] = ()) -> Family:
-    """A metric with the labels of a job, and `more`."""
-    return Family(name=name, kind=kind, unit=unit, meaning=meaning, labels=(*JOB, *more), buckets=buckets)
+def gauge(name: str, unit: str, meaning: str, *labels: str, of: tuple[str, ...] = JOB) -> Family:
+    """A gauge with the labels of a job, and `labels`. With `of=PROCESS`, it belongs to no single job."""
+    return Family(name=name, kind="gauge", unit=unit, meaning=meaning, labels=(*of, *labels))
 
 
-def of_process(name: str, kind: Kind, unit: str, meaning: str, *labels: str, buckets: tuple[float, ...] = ()) -> Family:
-    """A metric that belongs to no single job."""
-    return Family(name=name, kind=kind, unit=unit, meaning=meaning, labels=labels, buckets=buckets)
+def counter(name: str, unit: str, meaning: str, *labels: str, of: tuple[str, ...] = JOB) -> Family:
+    """Like `gauge`. The name ends in `_total`."""
+    return Family(name=name, kind="counter", unit=unit, meaning=meaning, labels=(*of, *labels))
+
+
+def histogram(
+    name: str, unit: str, meaning: str, *labels: str, buckets: tuple[float, ...], of: tuple[str, ...] = JOB
+) -> Family:
+    """Like `gauge`, with the upper bounds of its buckets."""
+    return Family(name=name, kind="histogram", unit=unit, meaning=meaning, labels=(*of, *labels), buckets=buckets)

@@ -6,21 +6,13 @@ fields are declared here.
 
 from collections.abc import Callable, Iterator
 from operator import attrgetter
-from typing import NamedTuple
 
 from gvm_api.base import field_docstrings
 from gvm_api.iteration import Gauge, IterationRecord
-from gvm_metrics.family import JOB, Family, of_job
+from gvm_metrics.family import JOB, Family, gauge
 
 Read = Callable[[IterationRecord], float | None]
 """Returns None if the value was not measured."""
-
-
-class _Calculated(NamedTuple):
-    name: str
-    unit: str
-    meaning: str
-    read: Read
 
 
 def share(part: float | None, whole: float | None) -> float | None:
@@ -28,68 +20,43 @@ def share(part: float | None, whole: float | None) -> float | None:
     return part / whole if part is not None and whole else None
 
 
-_CALCULATED = (
-    _Calculated(
-        "gvm_iteration_seconds", "seconds", "Duration of the last iteration.", lambda line: line.stage_seconds("total")
+_CALCULATED: dict[Family, Read] = {
+    gauge("gvm_iteration_seconds", "seconds", "Duration of the last iteration."): (
+        lambda line: line.stage_seconds("total")
     ),
-    _Calculated(
-        "gvm_sampled_fraction",
-        "1",
-        "Share of the iteration's prompts that got at least one sample.",
-        lambda line: share(line.num_sampled, line.num_prompts),
+    gauge("gvm_sampled_fraction", "1", "Share of the iteration's prompts that got at least one sample."): (
+        lambda line: share(line.num_sampled, line.num_prompts)
     ),
-    _Calculated(
-        "gvm_explored_fraction",
-        "1",
-        "Share of the iteration's prompts that were sampled for exploration only.",
-        lambda line: share(line.num_explored, line.num_prompts),
+    gauge("gvm_explored_fraction", "1", "Share of the iteration's prompts that were sampled for exploration only."): (
+        lambda line: share(line.num_explored, line.num_prompts)
     ),
-    _Calculated(
+    gauge(
         "gvm_solved_sample_fraction",
         "1",
         "Share of samples spent on prompts that got at least two and of which more than 80 % got a high reward.",
-        lambda line: share(line.num_samples_solved, line.num_samples),
+    ): (lambda line: share(line.num_samples_solved, line.num_samples)),
+    gauge("gvm_episode_tool_calls", "calls", "Mean number of tool calls in an episode."): (
+        lambda line: share(line.num_tool_calls, line.num_samples)
     ),
-    _Calculated(
-        "gvm_episode_tool_calls",
-        "calls",
-        "Mean number of tool calls in an episode.",
-        lambda line: share(line.num_tool_calls, line.num_samples),
+    gauge("gvm_episode_tool_errors", "calls", "Mean number of tool calls in an episode that raised an exception."): (
+        lambda line: share(line.num_tool_errors, line.num_samples)
     ),
-    _Calculated(
-        "gvm_episode_tool_errors",
-        "calls",
-        "Mean number of tool calls in an episode that raised an exception.",
-        lambda line: share(line.num_tool_errors, line.num_samples),
+    gauge("gvm_episode_tool_tokens", "tokens", "Mean number of tokens that the environment added."): (
+        lambda line: share(line.tokens_tool, line.num_samples)
     ),
-    _Calculated(
-        "gvm_episode_tool_tokens",
-        "tokens",
-        "Mean number of tokens that the environment added.",
-        lambda line: share(line.tokens_tool, line.num_samples),
+    gauge("gvm_episode_tool_seconds", "seconds", "Mean time for which an episode waited for its environment."): (
+        lambda line: share(line.tool_seconds, line.num_samples)
     ),
-    _Calculated(
-        "gvm_episode_tool_seconds",
-        "seconds",
-        "Mean time for which an episode waited for its environment.",
-        lambda line: share(line.tool_seconds, line.num_samples),
+    gauge("gvm_mirror_iteration", "iterations", "Newest checkpoint that is complete in the store; 0 if none."): (
+        lambda line: None if line.mirror is None else line.mirror.iteration or 0
     ),
-    _Calculated(
-        "gvm_mirror_iteration",
-        "iterations",
-        "Newest checkpoint that is complete in the store; 0 if none.",
-        lambda line: None if line.mirror is None else line.mirror.iteration or 0,
+    gauge("gvm_mirror_failing", "1", "1 if the last upload failed, otherwise 0."): (
+        lambda line: None if line.mirror is None else float(bool(line.mirror.message))
     ),
-    _Calculated(
-        "gvm_mirror_failing",
-        "1",
-        "1 if the last upload failed, otherwise 0.",
-        lambda line: None if line.mirror is None else float(bool(line.mirror.message)),
-    ),
-)
+}
 
 
-def _gauges() -> Iterator[tuple[Family, Read]]:
+def _marked_fields() -> Iterator[tuple[Family, Read]]:
     docstrings = field_docstrings(IterationRecord)
     for key, field in IterationRecord.model_fields.items():
         for mark in field.metadata:
@@ -97,8 +64,6 @@ def _gauges() -> Iterator[tuple[Family, Read]]:
                 meaning = " ".join(docstrings[key].split())
                 family = Family(name=mark.name, kind="gauge", unit=mark.unit, meaning=meaning, labels=JOB, key=key)
                 yield family, attrgetter(key)
-    for gauge in _CALCULATED:
-        yield of_job(gauge.name, "gauge", gauge.unit, gauge.meaning), gauge.read
 
 
-ITERATION_GAUGES: dict[Family, Read] = dict(_gauges())
+ITERATION_GAUGES: dict[Family, Read] = dict(_marked_fields()) | _CALCULATED

@@ -415,8 +415,8 @@ def _add_operator(history, jobs, *, replaced_at):
     for number, (start, end) in enumerate(((START - HOUR, replaced_at), (replaced_at, END))):
         metrics, labels = OperatorMetrics(), {"namespace": "gvm-system", "instance": f"operator-{number}"}
         metrics.due(QUEUE_LENGTH)
-        metrics.registry.unregister(metrics._all._gauges["gvm_operator_last_resync_timestamp_seconds"])
-        metrics.registry.unregister(metrics._all._histograms["gvm_operator_reconcile_duration_seconds"])
+        metrics.registry.unregister(metrics._all._collectors["gvm_operator_last_resync_timestamp_seconds"])
+        metrics.registry.unregister(metrics._all._collectors["gvm_operator_reconcile_duration_seconds"])
         target = Target(history, metrics.registry, start, **labels)
         for state, name in changes:
             if state.time < end:
