@@ -29,7 +29,7 @@ def main() -> None:
     Raises:
         ValueError: a variable is unset, or the port is not a number.
     """
-    port = int(env.require(env.PORT))
+    port = env.require_port(env.PORT)
     token = env.require(env.ALLOCATOR_TOKEN)
     run_dir = Path(env.require(env.RUN_DIR))
     run_dir.mkdir(parents=True, exist_ok=True)

@@ -18,7 +18,7 @@ from pydantic import BaseModel
 from gvm_allocator.live.page import Page
 from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.live.run_routes import run_routes
-from gvm_allocator.service.bearer import Bearer, Tokens
+from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.body_limit import BodyLimit, LimitedRequest
 from gvm_allocator.service.challenges import CHALLENGE_HEADER, Challenges
 from gvm_allocator.service.jobs import Jobs, NotFoundError, UnknownJobError
@@ -27,7 +27,7 @@ from gvm_allocator.service.metrics import Metrics
 from gvm_allocator.service.request_times import RequestTimes
 from gvm_allocator.service.store import FullError, Store
 from gvm_api.base import Contract
-from gvm_api.load import describe_problem
+from gvm_api.load import spec_error
 from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
 from gvm_api.wire import (
     LedgerTotals,
@@ -48,6 +48,8 @@ from gvm_runs import hub_commits
 _MOST_REQUESTS = 1000
 """Number of requests that are served at the same time. Further ones wait."""
 
+_STATUSES = {NotFoundError: 404, ConflictError: 409, ValueError: 422, sqlite3.Error: 503, FullError: 507}
+
 _SNAPSHOT = 32
 """A snapshot contains every prompt that was ever sampled, and a run whose snapshot is rejected cannot be resumed. With
 the usual limit of 64 MiB, 32 times as much is enough for ten million prompts."""
@@ -55,7 +57,7 @@ the usual limit of 64 MiB, 32 times as much is enough for ten million prompts.""
 
 def create_app(
     store: Store,
-    token: Tokens,
+    token: str,
     *,
     page_token: str | None = None,
     run_dir: Path | None = None,
@@ -66,14 +68,14 @@ def create_app(
 
     Args:
         store: the database of jobs; the caller closes it.
-        token: the bearer token of all jobs, or one for each job's name.
+        token: the bearer token of the run.
         page_token: a further token that only reads.
         run_dir: the run directory shown on the live page. Without one, the page only shows progress.
         namespace: value of the metrics' namespace label.
         max_body_bytes: larger request bodies are rejected with 413. Snapshots may be `_SNAPSHOT` times as large.
 
     Raises:
-        ValueError: a token is empty.
+        ValueError: the token is empty.
     """
     challenges = Challenges()
     bearer = Bearer(token, challenges, page_token)
@@ -95,13 +97,7 @@ def create_app(
     app.include_router(_probes(jobs, metrics, challenges))
     app.include_router(_page())
     app.add_exception_handler(RequestValidationError, _invalid)
-    for error, status in (
-        (NotFoundError, 404),
-        (ConflictError, 409),
-        (ValueError, 422),
-        (sqlite3.Error, 503),
-        (FullError, 507),
-    ):
+    for error, status in _STATUSES.items():
         app.add_exception_handler(error, _refusal(status))
     return app
 
@@ -121,7 +117,7 @@ def _guarded_route_class(bearer: Bearer) -> type[APIRoute]:
             handle = super().get_route_handler()
 
             async def check_first(request: Request) -> Response:
-                bearer(request.path_params["job"], request)
+                bearer(request)
                 return await handle(LimitedRequest(request.scope, request.receive))
 
             return check_first
@@ -226,7 +222,7 @@ def _for_servers(run_dir: Path | None, bearer: Bearer) -> APIRouter:
     @router.get(hub_commits.ROUTE)
     def commits(request: Request) -> hub_commits.HubCommits:
         """Read the commits at which the run took its model from the hub. A server asks before it downloads that."""
-        bearer.accessible_jobs((), request)
+        bearer(request)
         return hub_commits.HubCommits(commits=hub_commits.recorded_commits(run_dir) if run_dir else {})
 
     return router
@@ -293,7 +289,4 @@ def _invalid(request: Request, error: Exception) -> JSONResponse:
         first["loc"] = first["loc"][1:] or ("body",)
     kinds = request.scope["endpoint"].__annotations__.values()
     model = next((k for k in kinds if isinstance(k, type) and issubclass(k, Contract)), BaseModel)
-    detail = describe_problem(model, first)
-    if len(detail) > 600:  # it quotes the value, which can be the whole body
-        detail = f"{detail[:300]} … {detail[-300:]}"
-    return JSONResponse({"detail": detail}, 422)
+    return JSONResponse({"detail": str(spec_error(model, first))}, 422)

@@ -275,11 +275,6 @@ def _existing_prefix(value: Any, location: Sequence[str | int]) -> tuple[str | i
     return tuple(location)
 
 
-def describe_problem(model: type[BaseModel], error: Mapping[str, Any]) -> str:
-    """One line for a pydantic error, with the field's path, its value and how to fix it."""
-    return str(spec_error(model, error))
-
-
 def spec_error(model: type[BaseModel], error: Mapping[str, Any]) -> SpecError:
     """A pydantic error with the field's full path, short enough for one line."""
     location: tuple[str | int, ...] = error["loc"]

@@ -41,7 +41,8 @@ def apportion(
     Example:
         apportion(np.array([1.0, 4.0, 0.0]), 10, floor=1) → [3, 6, 1]
     """
-    floors, caps = _bounds(coefficients, budget, floor, cap)
+    cap = max(budget, int(np.max(floor))) if cap is None else cap
+    floors, caps = (np.broadcast_to(np.asarray(bound, np.int64), coefficients.size) for bound in (floor, cap))
     _check(coefficients, budget, floors, caps)
     if coefficients.all():  # the usual case, which needs no copies
         sizes = _optimum(np.sqrt(coefficients), budget, floors, caps)
@@ -59,15 +60,6 @@ def apportion(
             sizes[chosen] = _optimum(roots, int(floors[chosen].sum()) + share, floors[chosen], caps[chosen])
     assert sizes.sum() == budget, "the sum is the budget"
     return sizes
-
-
-def _bounds(
-    coefficients: FloatArray, budget: int, floor: int | IntArray, cap: int | IntArray | None
-) -> tuple[IntArray, IntArray]:
-    """Floors and caps as read-only arrays of shape (m,)."""
-    m = coefficients.size
-    cap = max(budget, int(np.max(floor))) if cap is None else cap
-    return np.broadcast_to(np.asarray(floor, np.int64), m), np.broadcast_to(np.asarray(cap, np.int64), m)
 
 
 def _optimum(roots: FloatArray, budget: int, floor: IntArray, cap: IntArray) -> IntArray:

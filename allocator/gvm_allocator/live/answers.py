@@ -1,7 +1,6 @@
 """HTTP responses for browsers: compressed if supported, and 304 if the content is unchanged."""
 
 import gzip
-from collections.abc import Mapping
 
 from fastapi import Request, Response
 
@@ -24,18 +23,13 @@ def has_content(request: Request, etag: str) -> bool:
     return any(tag.removeprefix("W/") in (etag, "*") for tag in cached_tags)
 
 
-def not_modified(headers: Mapping[str, str]) -> Response:
-    """304 with the headers that the full response would have."""
-    return Response(status_code=304, headers=dict(headers))
-
-
 def json_answer(request: Request, body: bytes, *, version: str | None = None) -> Response:
     """A JSON response that only this client may cache. `version` identifies the content; None if it always changes."""
     headers = {"Cache-Control": "no-store" if version is None else "private, no-cache", "Vary": "Accept-Encoding"}
     if version is not None:
         headers["ETag"] = f'"{version}"'
         if has_content(request, headers["ETag"]):
-            return not_modified(headers)
+            return Response(status_code=304, headers=headers)
     if len(body) >= _WORTH_COMPRESSING and accepts_gzip(request):
         headers["Content-Encoding"] = "gzip"
         body = gzip.compress(body, _LEVEL, mtime=0)

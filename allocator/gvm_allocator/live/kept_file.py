@@ -12,8 +12,7 @@ _MOST_BYTES = 2**26
 class KeptFile[T]:
     """The parsed content of the last requested file. Not safe to call from several threads.
 
-    Args:
-        read: parses a file's content. If it raises ValueError, this is logged once, and the file counts as missing.
+    If `read` raises ValueError for a file's content, this is logged once, and the file counts as missing.
     """
 
     def __init__(self, read: Callable[[bytes], T]) -> None:

@@ -48,12 +48,6 @@ class MetricsFile:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._lines: list[Line] = []
-        self._offset = 0
-        """Bytes of the file that were read as complete lines."""
-        self._tail = b""
-        """The last of these bytes."""
-        self._seen = (0, 0, 0)
         self._forget()
 
     @property
@@ -107,7 +101,10 @@ class MetricsFile:
         return tail == self._tail
 
     def _forget(self) -> None:
-        self._lines, self._offset, self._tail, self._seen = [], 0, b"", (0, 0, 0)
+        self._lines: list[Line] = []
+        self._offset, self._tail = 0, b""
+        """The number of bytes that were read as complete lines, and the last of them."""
+        self._seen = (0, 0, 0)
         self._recent: list[IterationRecord] = []
         self.relevant = []
         self.num_unreadable = 0
@@ -142,7 +139,7 @@ def thin_out(lines: Sequence[Line], most: int) -> list[Line]:
     last = len(lines) - 1
     kept = [at for at, line in enumerate(lines) if line.is_evaluated or at in (0, last)]
     others = [at for at, line in enumerate(lines) if not line.is_evaluated and at not in (0, last)]
-    kept = evenly_spaced(kept, min(most, len(kept)))
+    kept = evenly_spaced(kept, most)
     return [lines[at] for at in sorted(kept + evenly_spaced(others, most - len(kept)))]
 
 

@@ -30,7 +30,7 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
         raise ValueError("sample_sizes: must be whole numbers in the recorded plan")
     sizes = [first + second for first, second in zip(pilot, plan["sample_sizes"], strict=True)]
     rows = sorted(zip(sizes, rates, norms, ids, strict=True), key=lambda row: (row[0], row[1] or 0.0))
-    shown = [rows[at] for at in evenly_spaced(range(len(rows)), min(len(rows), MOST_POINTS))]
+    shown = [rows[at] for at in evenly_spaced(range(len(rows)), MOST_POINTS)]
     judged, accepted = plan.get("first_judged"), plan.get("first_accepted")
     results = () if judged is None or accepted is None else zip(rates, judged, accepted, strict=True)
     return PlanView(

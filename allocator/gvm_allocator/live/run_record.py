@@ -64,11 +64,11 @@ class RunRecord:
         """Whether this is the run directory of `job`. Without a job file, the directory's name decides."""
         return job == (self.job or self._directory.path.name)
 
-    def facts(self) -> RunFacts:
+    def facts(self) -> RunFacts | None:
         """The job's settings from its job file, if it exists."""
         job = self._read_job_file()
         if job is None:
-            return RunFacts()
+            return None
         with self._lock:
             self._metrics.refresh()
             considered = self._metrics.newest.num_prompts if self._metrics.newest else None

@@ -29,16 +29,14 @@ async def await_last_poll(app: FastAPI) -> None:
 def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRouter:
     """The live page's routes. Without a run directory, a job only has its progress."""
     reader = _Reader(jobs, record)
-    router = APIRouter()
+    router = APIRouter(prefix="/v1/jobs", dependencies=[Depends(bearer)])
 
-    @router.get("/v1/jobs")
-    def names(request: Request) -> JobList:
+    @router.get("")
+    def names() -> JobList:
         """List the jobs that the token gives access to."""
-        return JobList(jobs=tuple(bearer.accessible_jobs(reader.names(), request)))
+        return JobList(jobs=tuple(reader.names()))
 
-    job_router = APIRouter(prefix="/v1/jobs/{job}/run", dependencies=[Depends(bearer)])
-
-    @job_router.get("", response_model=RunView)
+    @router.get("/{job}/run", response_model=RunView)
     def run(
         job: str,
         request: Request,
@@ -55,15 +53,13 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
         request.app.state.page_polled_at = time.monotonic()
         return json_answer(request, reader.view(job, after, revision).model_dump_json().encode())
 
-    @job_router.get("/plan", response_model=PlanView)
+    @router.get("/{job}/run/plan", response_model=PlanView)
     def plan(job: str, request: Request) -> Response:
         """Read the newest plan. With many prompts, only a selection of them is returned."""
-        versioned = reader.record_of(job).plan()
-        if versioned is None:
-            raise NotFoundError(f"job {job!r} has no plan in its run directory yet; wait for its first iteration")
-        return json_answer(request, versioned[1], version=versioned[0])
+        missing = f"job {job!r} has no plan in its run directory yet; wait for its first iteration"
+        return _answer(request, reader.record_of(job).plan(), missing)
 
-    @job_router.get("/samples", response_model=SamplesView)
+    @router.get("/{job}/run/samples", response_model=SamplesView)
     def samples(
         job: str,
         request: Request,
@@ -72,26 +68,24 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
         ] = None,
     ) -> Response:
         """Read a selection of an iteration's samples."""
-        versioned = reader.record_of(job).samples(iteration)
-        if versioned is None and iteration is not None:
-            raise NotFoundError(f"job {job!r} has no selection of samples for iteration {iteration}; try gvm samples")
-        if versioned is None:
-            raise NotFoundError(
-                f"job {job!r} has no samples in its run directory; wait for its first iteration, or set "
-                "storage.saveSamples: true"
-            )
-        return json_answer(request, versioned[1], version=versioned[0])
+        missing = "samples in its run directory; wait for its first iteration, or set storage.saveSamples: true"
+        if iteration is not None:
+            missing = f"selection of samples for iteration {iteration}; try gvm samples"
+        return _answer(request, reader.record_of(job).samples(iteration), f"job {job!r} has no {missing}")
 
-    @job_router.get("/evaluations", response_model=EvaluationsView)
+    @router.get("/{job}/run/evaluations", response_model=EvaluationsView)
     def evaluations(job: str, request: Request) -> Response:
         """Read the first and the last evaluation of each set that was evaluated at least twice."""
-        versioned = reader.record_of(job).evaluations()
-        if versioned is None:
-            raise NotFoundError(f"job {job!r} has not been evaluated; wait, or set evaluation.datasets")
-        return json_answer(request, versioned[1], version=versioned[0])
+        missing = f"job {job!r} has not been evaluated; wait, or set evaluation.datasets"
+        return _answer(request, reader.record_of(job).evaluations(), missing)
 
-    router.include_router(job_router)
     return router
+
+
+def _answer(request: Request, versioned: tuple[str, bytes] | None, missing: str) -> Response:
+    if versioned is None:
+        raise NotFoundError(missing)
+    return json_answer(request, versioned[1], version=versioned[0])
 
 
 class _Reader:
@@ -107,43 +101,32 @@ class _Reader:
         return sorted({*self._jobs.names(), *([recorded] if recorded else [])})
 
     def record_of(self, job: str) -> RunRecord:
-        """The job's record.
-
-        Raises:
-            NotFoundError: its run directory is elsewhere, or the job is unknown.
-        """
+        """The job's record. Raises NotFoundError if its run directory is elsewhere, or the job is unknown."""
         if self._record is None or not self._record.belongs_to(job):
             self._jobs.progress(job)
             raise NotFoundError(f"job {job!r} has its run directory elsewhere; ask the allocator that it runs with")
         return self._record
 
     def view(self, job: str, after: int, revision: str) -> RunView:
-        """The run's state and records.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
-        is_here = self._record is not None and self._record.belongs_to(job)
-        if self._record is not None and self._record.job == job and job not in self._jobs.names():
+        """The run's state and records. Raises NotFoundError if the job is unknown."""
+        record = self._record if self._record is not None and self._record.belongs_to(job) else None
+        if record is not None and record.job == job and job not in self._jobs.names():
             progress, age = Progress(phase="Starting"), None
         else:
             progress, age = self._jobs.progress(job), self._jobs.progress_age_seconds(job)
         view = RunView(
             job=job,
-            facts=self._facts(job, is_here=is_here),
+            facts=(record and record.facts()) or self._registered_facts(job),
             progress=progress,
             progress_age_seconds=age,
             phase=run_phase(progress, age, None, iteration=0, checkpoint=None, run=job),
             server_seconds=time.time(),
         )
-        return self._record.completed(view, after=after, revision=revision) if self._record and is_here else view
+        return view if record is None else record.completed(view, after=after, revision=revision)
 
-    def _facts(self, job: str, *, is_here: bool) -> RunFacts:
-        """The job's settings, from the job file, or from the learner's registration if there is no job file."""
-        facts = self._record.facts() if self._record is not None and is_here else RunFacts()
-        allocation = self._jobs.allocation(job)
-        if facts.policy is not None or allocation is None:
-            return facts
+    def _registered_facts(self, job: str) -> RunFacts:
+        if (allocation := self._jobs.allocation(job)) is None:
+            return RunFacts()
         return RunFacts(
             policy=allocation.policy, traits=policy_traits(allocation), samples_per_prompt=allocation.samples_per_prompt
         )

@@ -53,7 +53,12 @@ class UnknownJobError(NotFoundError):
 
 
 class Jobs:
-    """All jobs of a store. Safe to call from several threads."""
+    """All jobs of a store. Safe to call from several threads.
+
+    Raises:
+        UnknownJobError: a method needs the state of a job that is not registered.
+        ConflictError: a change was counted with another body, or is too old.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -79,11 +84,7 @@ class Jobs:
         return self._store.load_allocation(name)
 
     def num_known(self, name: str) -> int:
-        """Number of prompts that have been visited.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """Number of prompts that have been visited."""
         with self._lock:
             return self._state(name).posterior.num_prompts
 
@@ -102,15 +103,9 @@ class Jobs:
             self._store.save_allocation(name, allocation, ledger.totals, family)
 
     def observe(self, name: str, request: ObserveRequest) -> ObserveResponse:
-        """Record results, once.
-
-        Raises:
-            NotFoundError: the job is unknown.
-            ConflictError: the mutation was counted with another body, or is too old.
-        """
+        """Record results, once."""
         with self._mutation(name) as state:
-            first = state.ledger.recall("observation", request)
-            if first is not None:
+            if (first := state.ledger.recall("observation", request)) is not None:
                 return ObserveResponse.model_validate_json(first).model_copy(update={"is_repeat": True})
             state.posterior.observe(request, state.allocation)
             state.ledger.count(request)
@@ -123,13 +118,10 @@ class Jobs:
         """The plan, and whether it had already been made.
 
         Raises:
-            NotFoundError: the job is unknown.
-            ConflictError: the mutation was counted with another body, or is too old.
             ValueError: the budget cannot be divided as requested.
         """
         with self._mutation(name) as state:
-            first = state.ledger.recall("plan", request)
-            if first is not None:
+            if (first := state.ledger.recall("plan", request)) is not None:
                 return Plan.model_validate_json(first), True
             plan = make_plan(state.allocation, state.posterior, request)
             self._record(name, state, "plan", request, plan.model_dump_json(), [])
@@ -139,13 +131,10 @@ class Jobs:
         """The rules, and whether they had already been made.
 
         Raises:
-            NotFoundError: the job is unknown.
-            ConflictError: the mutation was counted with another body, or is too old.
             ValueError: the policy cannot decide on these prompts.
         """
         with self._mutation(name) as state:
-            first = state.ledger.recall("rules", request)
-            if first is not None:
+            if (first := state.ledger.recall("rules", request)) is not None:
                 return Rules.model_validate_json(first), True
             rules = make_rules(state.allocation, state.posterior, state.ledger.totals, _with_family(request, state))
             state.ledger.grant(request.budget, rules)
@@ -156,7 +145,7 @@ class Jobs:
         """The newest plan of a prompt batch.
 
         Raises:
-            NotFoundError: there is none, or the job is unknown.
+            NotFoundError: there is none.
         """
         with self._lock:
             answer = self._state(name).ledger.newest_plan(iteration, block)
@@ -165,31 +154,19 @@ class Jobs:
         return Plan.model_validate_json(answer)
 
     def posterior(self, name: str, ids: list[str] | None, limit: int) -> list[PromptPosterior]:
-        """Estimates for the given prompts, or for the first `limit` ones.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """Estimates for the given prompts, or for the first `limit` ones."""
         with self._lock:
             state = self._state(name)
             chosen = state.posterior.ids if ids is None else ids
             return state.posterior.describe(chosen[:limit], state.allocation)
 
     def totals(self, name: str) -> LedgerTotals:
-        """Totals in which every sample counts once.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """Totals in which every sample counts once."""
         with self._lock:
             return self._state(name).ledger.totals
 
     def snapshot(self, name: str) -> Snapshot:
-        """The job's complete state.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """The job's complete state."""
         with self._lock:
             return take_snapshot(self._state(name))
 
@@ -212,21 +189,13 @@ class Jobs:
             self._store.delete(name)
 
     def known(self, name: str, ids: Sequence[str]) -> list[PromptPosterior]:
-        """Estimates for those prompts that have been visited.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """Estimates for those prompts that have been visited."""
         with self._lock:
             state = self._state(name)
             return [p for p in state.posterior.describe(ids, state.allocation) if p.num_visits]
 
     def progress(self, name: str) -> Progress:
-        """The learner's latest report, with `silent_since` set if later reports are overdue.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """The learner's latest report, with `silent_since` set if later reports are overdue."""
         if self._store.load_allocation(name) is None:
             raise UnknownJobError(name)
         progress = self._store.load_progress(name) or Progress(phase="Starting")
@@ -236,11 +205,7 @@ class Jobs:
         return progress.model_copy(update={"silent_since": reported.unix})
 
     def report_progress(self, name: str, progress: Progress) -> None:
-        """Store the learner's report.
-
-        Raises:
-            NotFoundError: the job is unknown.
-        """
+        """Store the learner's report."""
         with self._lock:
             self._state(name)
             self._store.save_progress(name, progress)

@@ -4,7 +4,7 @@ Pure: the database writes what `record` returns.
 """
 
 import hashlib
-from dataclasses import dataclass
+from collections.abc import Iterable
 from typing import Literal, NamedTuple
 
 from gvm_api.spec import AllocationSpec
@@ -29,23 +29,15 @@ class ConflictError(ValueError):
     """A change that contradicts the ledger."""
 
 
-class Identity(NamedTuple):
-    """Identifies a change of a job. Observations and plans have separate keys."""
+class Entry(NamedTuple):
+    """A change that was counted, with the columns that database and snapshots have."""
 
     kind: Kind
     iteration: int
     block: int
     key: str
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Entry:
-    """A change that was counted."""
-
-    identity: Identity
     digest: str
     """SHA-256 of the request, hexadecimal."""
-
     answer: str
     """The first response, JSON."""
 
@@ -53,10 +45,10 @@ class Entry:
 class Ledger:
     """Totals and remembered changes of one job."""
 
-    def __init__(self, totals: LedgerTotals | None = None, entries: tuple[Entry, ...] = ()) -> None:
-        zero_totals = LedgerTotals(num_pilot=0, num_main=0, num_accepted=0, num_unjudged=0, num_tokens=0)
-        self.totals = zero_totals if totals is None else totals
-        self._entries = {entry.identity: entry for entry in entries}
+    def __init__(self, totals: LedgerTotals | None = None, entries: Iterable[Entry] = ()) -> None:
+        self.totals = totals or LedgerTotals(num_pilot=0, num_main=0, num_accepted=0, num_unjudged=0, num_tokens=0)
+        self._entries = {entry[:4]: entry for entry in entries}
+        """By kind, iteration, block and key, which identify a change."""
 
     @property
     def entries(self) -> list[Entry]:
@@ -69,16 +61,16 @@ class Ledger:
         num_kept = KEPT_ITERATIONS_WITH_PLANS if self._has_plans else KEPT_ITERATIONS
         newest = self._newest_iteration or 0
         # A learner that samples ahead has yet to report the iterations after this one.
-        reported = max((identity.iteration for identity in self._entries if identity.kind == "observation"), default=0)
+        reported = max((entry.iteration for entry in self.entries if entry.kind == "observation"), default=0)
         return max(min(newest - num_kept + 1, reported), newest - MOST_OPEN_ITERATIONS + 1, 0)
 
     @property
     def _has_plans(self) -> bool:
-        return any(identity.kind == "plan" for identity in self._entries)
+        return any(entry.kind == "plan" for entry in self.entries)
 
     @property
     def _newest_iteration(self) -> int | None:
-        return max((identity.iteration for identity in self._entries), default=None)
+        return max((entry.iteration for entry in self.entries), default=None)
 
     def recall(self, kind: Kind, mutation: Mutation) -> str | None:
         """The first response to this change, or None if it is new.
@@ -86,33 +78,32 @@ class Ledger:
         Raises:
             ConflictError: it was counted with another body, or its iteration is closed or too far ahead.
         """
-        identity = identify(kind, mutation)
-        entry = self._entries.get(identity)
+        entry = self._entries.get((kind, mutation.iteration, mutation.block, mutation.key))
         if entry is not None and entry.digest != digest(mutation):
             raise ConflictError(
-                f"{kind} (iteration {identity.iteration}, block {identity.block}, key {identity.key!r}) was "
+                f"{kind} (iteration {mutation.iteration}, block {mutation.block}, key {mutation.key!r}) was "
                 "counted with another body; repeat the first body, or use another key"
             )
-        if entry is None and identity.iteration < self.oldest_open_iteration:
+        if entry is None and mutation.iteration < self.oldest_open_iteration:
             raise ConflictError(
-                f"iteration {identity.iteration} is closed, the oldest open one is "
+                f"iteration {mutation.iteration} is closed, the oldest open one is "
                 f"{self.oldest_open_iteration}; restore an earlier snapshot to repeat it"
             )
         newest = self._newest_iteration
-        if newest is not None and identity.iteration > newest + _MOST_AHEAD and not self._has_plans:
+        if newest is not None and mutation.iteration > newest + _MOST_AHEAD and not self._has_plans:
             raise ConflictError(
-                f"iteration {identity.iteration} is far ahead of the newest one, {newest}; count iterations one by "
+                f"iteration {mutation.iteration} is far ahead of the newest one, {newest}; count iterations one by "
                 "one, or delete the job to start over"
             )
         return None if entry is None else entry.answer
 
     def record(self, kind: Kind, mutation: Mutation, answer: str) -> Entry:
         """Remember a new change, and forget those in iterations that it closes."""
-        entry = Entry(identity=identify(kind, mutation), digest=digest(mutation), answer=answer)
-        assert entry.identity not in self._entries, "a mutation is recorded once"
-        self._entries[entry.identity] = entry
+        entry = Entry(kind, mutation.iteration, mutation.block, mutation.key, digest(mutation), answer)
+        assert entry[:4] not in self._entries, "a mutation is recorded once"
+        self._entries[entry[:4]] = entry
         oldest = self.oldest_open_iteration
-        self._entries = {i: e for i, e in self._entries.items() if i.iteration >= oldest}
+        self._entries = {kept[:4]: kept for kept in self.entries if kept.iteration >= oldest}
         return entry
 
     def count(self, request: ObserveRequest) -> None:
@@ -140,15 +131,8 @@ class Ledger:
 
     def newest_plan(self, iteration: int, block: int) -> str | None:
         """The newest plan of a prompt batch, as JSON."""
-        plans = [
-            e.answer for i, e in self._entries.items() if (i.kind, i.iteration, i.block) == ("plan", iteration, block)
-        ]
+        plans = [e.answer for e in self.entries if (e.kind, e.iteration, e.block) == ("plan", iteration, block)]
         return plans[-1] if plans else None
-
-
-def identify(kind: Kind, mutation: Mutation) -> Identity:
-    """The identity of a request."""
-    return Identity(kind, mutation.iteration, mutation.block, mutation.key)
 
 
 def digest(mutation: Mutation) -> str:

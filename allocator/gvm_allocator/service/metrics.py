@@ -55,5 +55,4 @@ class Metrics:
 
     def count_request(self, method: str, route: str, code: int, seconds: float) -> None:
         """Count a request that was answered with `code` after `seconds`."""
-        registry = self._registry
-        registry.observe("gvm_allocator_request_seconds", [seconds], self._namespace, method, route, str(code))
+        self._registry.observe("gvm_allocator_request_seconds", [seconds], self._namespace, method, route, str(code))

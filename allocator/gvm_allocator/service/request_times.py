@@ -39,10 +39,5 @@ class RequestTimes:
             await self._app(scope, receive, note)
         finally:
             method = scope["method"] if scope["method"] in _METHODS else OTHER
-            self._record(method, _template(scope), code, time.perf_counter() - started)
-
-
-def _template(scope: Scope) -> str:
-    """The path as the route declares it, such as /v1/jobs/{job}/plans."""
-    path = getattr(scope.get("route"), "path", None)
-    return path if isinstance(path, str) else OTHER
+            route = getattr(scope.get("route"), "path", OTHER)  # as declared, such as /v1/jobs/{job}/plans
+            self._record(method, route, code, time.perf_counter() - started)

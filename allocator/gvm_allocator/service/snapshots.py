@@ -9,10 +9,10 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from gvm_allocator.allocation.estimates.rows import COLUMNS
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.service.ledger import Entry, Identity, Kind, Ledger
+from gvm_allocator.service.ledger import Entry, Kind, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.base import Count, Items
-from gvm_api.load import describe_problem
+from gvm_api.load import spec_error
 from gvm_api.migrations.allocator import RETIRED_COLUMNS, current_state
 from gvm_api.spec import Family
 from gvm_api.wire import LedgerTotals, PromptId, Snapshot
@@ -31,7 +31,7 @@ class _State(BaseModel):
     rows: Items[Items[_Number]] = ()
     models: Items[Items[_Number]] = ()
     entries: Items[tuple[Kind, Count, Count, str, str, str]] = ()
-    totals: LedgerTotals | None = Field(default=None)
+    totals: LedgerTotals | None = None
     family: Family | None = None
 
 
@@ -42,7 +42,7 @@ def take_snapshot(state: JobState) -> Snapshot:
         "columns": COLUMNS,
         "ids": posterior.ids,
         "rows": posterior.rows(posterior.ids),
-        "entries": [(*entry.identity, entry.digest, entry.answer) for entry in ledger.entries],
+        "entries": [tuple(entry) for entry in ledger.entries],
         "totals": ledger.totals.model_dump(),
     }
     if models := posterior.models():
@@ -62,7 +62,7 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
         content = _State.model_validate(current_state(snapshot.state))
     except ValidationError as error:
         first = error.errors(include_url=False)[0]
-        problem = describe_problem(_State, {**first, "loc": ("state", *first["loc"])})
+        problem = spec_error(_State, {**first, "loc": ("state", *first["loc"])})
         raise ValueError(f"{problem}; restore an unmodified snapshot") from error
     if unknown := set(content.columns) - {*COLUMNS, *RETIRED_COLUMNS}:
         raise ValueError(f"state.columns holds {sorted(unknown)}; restore a snapshot of this version or an earlier one")
@@ -71,6 +71,6 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
     at = {column: place for place, column in enumerate(content.columns)}
     # Counters that the snapshot lacks start at 0.
     rows = [[row[at[column]] if column in at else 0 for column in COLUMNS] for row in content.rows]
-    entries = tuple(Entry(identity=Identity(*e[:4]), digest=e[4], answer=e[5]) for e in content.entries)
+    ledger = Ledger(content.totals, map(Entry._make, content.entries))
     posterior = Posterior(content.ids, rows, content.models)
-    return JobState(snapshot.allocation, posterior, Ledger(content.totals, entries), content.family)
+    return JobState(snapshot.allocation, posterior, ledger, content.family)

@@ -17,10 +17,10 @@ from pathlib import Path
 
 from gvm_allocator.allocation.estimates.rows import COLUMNS
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.service.ledger import Entry, Identity, Ledger
+from gvm_allocator.service.ledger import Entry, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.base import IS_RECORDED
-from gvm_api.migrations.allocator import RETIRED_COLUMNS, RETIRED_KINDS, current_totals
+from gvm_api.migrations.allocator import current_progress, current_totals, table_updates
 from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 
 FORMAT = 5
 """Version of the tables, kept in the file as `user_version`. Raise it with every change to them, and let
-`_update_columns` bring older files up to date."""
+`table_updates` bring older files up to date."""
 
 _HELD_SECONDS = 60.0
 """How long to wait for a file that is locked. A network file system may only release the lock of a lost node after a
@@ -93,11 +93,7 @@ class Store:
         self._db.close()
 
     def ping(self) -> None:
-        """Run a query.
-
-        Raises:
-            sqlite3.Error: the database does not respond.
-        """
+        """Run a query, which raises sqlite3.Error if the database does not respond."""
         self._db.execute("SELECT count(*) FROM jobs").fetchall()
 
     def names(self) -> list[str]:
@@ -113,16 +109,12 @@ class Store:
             f"SELECT id, {', '.join(COLUMNS)} FROM prompts WHERE job = ? ORDER BY position", [name]
         ).fetchall()
         mutations = self._db.execute(
-            "SELECT kind, iteration, block, key, digest, answer FROM mutations WHERE job = ? ORDER BY rowid",
-            [name],
+            "SELECT kind, iteration, block, key, digest, answer FROM mutations WHERE job = ? ORDER BY rowid", [name]
         )
-        entries = tuple(Entry(identity=Identity(*m[:4]), digest=m[4], answer=m[5]) for m in mutations)
-        return JobState(
-            _allocation(job_row[0]),
-            Posterior([row[0] for row in prompts], [row[1:] for row in prompts], json.loads(job_row[3])),
-            Ledger(LedgerTotals.model_validate(current_totals(json.loads(job_row[1]))), entries),
-            job_row[2],
-        )
+        allocation, totals, family, models = job_row
+        posterior = Posterior([row[0] for row in prompts], [row[1:] for row in prompts], json.loads(models))
+        ledger = Ledger(LedgerTotals.model_validate(current_totals(json.loads(totals))), map(Entry._make, mutations))
+        return JobState(_allocation(allocation), posterior, ledger, family)
 
     def load_allocation(self, name: str) -> AllocationSpec | None:
         """A job's settings, or None if it is not registered."""
@@ -144,13 +136,12 @@ class Store:
         with self._transaction():
             self._insert_entries(name, [entry])
             self._db.execute(
-                "DELETE FROM mutations WHERE job = ? AND iteration < ?",
-                [name, state.ledger.oldest_open_iteration],
+                "DELETE FROM mutations WHERE job = ? AND iteration < ?", [name, state.ledger.oldest_open_iteration]
             )
-            self._save_totals(name, state.ledger.totals)
+            self._update_job(name, "totals", state.ledger.totals.model_dump_json())
             self._upsert_prompts(name, state.posterior, changed)
-            if entry.identity.kind == "observation":  # nothing else changes the models
-                self._save_estimates(name, state.posterior)
+            if entry.kind == "observation":  # nothing else changes the models
+                self._update_job(name, "models", json.dumps(state.posterior.models()))
 
     def replace(self, name: str, state: JobState) -> None:
         """Replace everything stored for the job except its progress, in one transaction."""
@@ -160,7 +151,7 @@ class Store:
             self.save_allocation(name, state.allocation, state.ledger.totals, state.family)
             self._insert_entries(name, state.ledger.entries)
             self._upsert_prompts(name, state.posterior, state.posterior.ids)
-            self._save_estimates(name, state.posterior)
+            self._update_job(name, "models", json.dumps(state.posterior.models()))
 
     def delete(self, name: str) -> None:
         """Delete a job and everything stored for it, in one transaction."""
@@ -171,22 +162,19 @@ class Store:
     def load_progress(self, name: str) -> Progress | None:
         """The learner's latest report, if there is one."""
         row = self._db.execute("SELECT progress FROM jobs WHERE name = ?", [name]).fetchone()
-        return None if row is None or row[0] is None else _progress(row[0])
+        return None if row is None or row[0] is None else current_progress(Progress.model_validate_json(row[0]))
 
     def save_progress(self, name: str, progress: Progress) -> None:
         """Store the learner's report."""
-        self._db.execute("UPDATE jobs SET progress = ? WHERE name = ?", [progress.model_dump_json(), name])
+        self._update_job(name, "progress", progress.model_dump_json())
 
-    def _save_totals(self, name: str, totals: LedgerTotals) -> None:
-        self._db.execute("UPDATE jobs SET totals = ? WHERE name = ?", [totals.model_dump_json(), name])
-
-    def _save_estimates(self, name: str, posterior: Posterior) -> None:
-        self._db.execute("UPDATE jobs SET models = ? WHERE name = ?", [json.dumps(posterior.models()), name])
+    def _update_job(self, name: str, column: str, text: str) -> None:
+        self._db.execute(f"UPDATE jobs SET {column} = ? WHERE name = ?", [text, name])
 
     def _insert_entries(self, name: str, entries: list[Entry]) -> None:
         self._db.executemany(
             "INSERT INTO mutations (job, kind, iteration, block, key, digest, answer) VALUES (?, ?, ?, ?, ?, ?, ?)",
-            [(name, *entry.identity, entry.digest, entry.answer) for entry in entries],
+            [(name, *entry) for entry in entries],
         )
 
     def _upsert_prompts(self, name: str, posterior: Posterior, ids: list[str]) -> None:
@@ -218,23 +206,9 @@ class Store:
                 f"{FORMAT}); continue the run with that release"
             )
         self._db.executescript(_SCHEMA)
-        self._update_columns()
-        if version < 5:
-            self._db.executemany("DELETE FROM mutations WHERE kind = ?", [(kind,) for kind in RETIRED_KINDS])
+        for statement in table_updates(version, self._columns("jobs"), self._columns("prompts"), wanted=COLUMNS):
+            self._db.execute(statement)
         self._db.execute(f"PRAGMA user_version = {FORMAT}")  # last: a killed update is repeated
-
-    def _update_columns(self) -> None:
-        """Add the columns that the file lacks. New counters start at 0."""
-        for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "models")):
-            if column not in self._columns(table):
-                kind = "TEXT NOT NULL DEFAULT '[]'" if table == "jobs" else "NOT NULL DEFAULT 0"
-                self._db.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
-        if "family" not in self._columns("jobs"):
-            self._db.execute("ALTER TABLE jobs ADD COLUMN family TEXT")
-        for column in self._columns("prompts").intersection(RETIRED_COLUMNS):
-            self._db.execute(f"ALTER TABLE prompts DROP COLUMN {column}")
-        if "visits" in self._columns("jobs"):
-            self._db.execute("ALTER TABLE jobs DROP COLUMN visits")
 
     def _columns(self, table: str) -> set[str]:
         return {row[1] for row in self._db.execute(f"PRAGMA table_info({table})")}
@@ -259,13 +233,6 @@ class Store:
 def _allocation(text: str) -> AllocationSpec:
     """Stored settings. They were accepted once, perhaps by a release with fewer rules."""
     return AllocationSpec.model_validate(upgraded_allocation(json.loads(text)), context={IS_RECORDED: True})
-
-
-def _progress(text: str) -> Progress:
-    """A stored report. One from release 0.1.0 names no learner, and must not be taken for the next learner's."""
-    progress = Progress.model_validate_json(text)
-    is_anonymous = "learner_id" not in progress.model_fields_set and progress.phase == "Running"
-    return progress.model_copy(update={"learner_id": "of-release-0.1.0"}) if is_anonymous else progress
 
 
 def open_store(path: Path) -> Store:

@@ -348,7 +348,9 @@ def test_return_value_that_is_not_a_decision_is_refused() -> None:
         decide(Own(), block())
 
 
-def test_hanging_policy_times_out_and_is_named() -> None:
+def test_hanging_policy_times_out_and_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gvm_allocator.allocation.policies.checking._LONGEST_SECONDS", 0.05)
+
     class Own(Policy):
         name = "own"
         families = ("raft",)
@@ -358,7 +360,7 @@ def test_hanging_policy_times_out_and_is_named() -> None:
             raise AssertionError
 
     with pytest.raises(ValueError, match=r"^policy own could not decide on 3 prompts: TimeoutError: it took longer th"):
-        decide(Own(), block(), longest_seconds=0.05)
+        decide(Own(), block())
     assert sys.stdout is not sys.stderr
 
 

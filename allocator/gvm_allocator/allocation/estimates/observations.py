@@ -19,14 +19,8 @@ from gvm_api.wire import ObserveRequest, PromptOutcome, PromptPosterior
 
 _SHOWN = ("accepted", "rejected", "samples", "tokens", "num_visits", "policy_version")
 """What `describe` returns of each prompt, in this order."""
-_VISIT_COLUMNS = (
-    "visit_square_sum",
-    "visit_norms",
-    "pilot_samples",
-    "pilot_accepted",
-    "pilot_norm_sum",
-    "pilot_norms",
-)
+_VISIT_COLUMNS = tuple(column for column in COLUMNS if column.startswith(("visit_", "pilot_")))
+"""What is only known of a prompt's newest visit."""
 
 
 class Observations:

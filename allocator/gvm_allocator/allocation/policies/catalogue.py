@@ -60,11 +60,7 @@ def is_known(name: str) -> bool:
 
 
 def check_policy(allocation: AllocationSpec, family: Family | None) -> None:
-    """Reject settings that no policy could work with later.
-
-    Args:
-        allocation: the settings in the job file.
-        family: how samples become a gradient, if that is known.
+    """Reject settings that no policy could work with later. `family` is None if the algorithm is not known yet.
 
     Raises:
         ValueError: there is no such policy, an installed one has the same name, or it is not made for the family.
@@ -92,9 +88,8 @@ def _load_policy(point: EntryPoint) -> Policy:
     except (Exception, SystemExit) as error:  # a package that exits must not end the allocator
         raise ValueError(f"{where} cannot be imported: {_describe(error)}; fix the package") from error
     if not (isinstance(policy_class, type) and issubclass(policy_class, Policy)):
-        raise ValueError(
-            f"{where} is {quoted(policy_class, 80)}; let the entry point name a subclass of {_path(Policy)}"
-        )
+        fix = "let the entry point name a subclass of gvm_allocator.allocation.policies.Policy"
+        raise ValueError(f"{where} is {quoted(policy_class, 80)}; {fix}")
     missing = [field for field in ("name", "families") if not hasattr(policy_class, field)]
     if missing or getattr(policy_class, "__abstractmethods__", None):
         raise ValueError(
@@ -112,7 +107,3 @@ def _load_policy(point: EntryPoint) -> Policy:
 
 def _describe(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"
-
-
-def _path(kind: type) -> str:
-    return f"gvm_allocator.allocation.policies.{kind.__name__}"

@@ -27,7 +27,7 @@ _FAR_OFF = 1.5
 """Factor between samples and budget that is no longer due to rounding or caps."""
 
 
-def decide(policy: Policy, block: Block, *, longest_seconds: float = _LONGEST_SECONDS) -> Decision:
+def decide(policy: Policy, block: Block) -> Decision:
     """The policy's decision, after checking it.
 
     Raises:
@@ -36,7 +36,7 @@ def decide(policy: Policy, block: Block, *, longest_seconds: float = _LONGEST_SE
     """
     decided = f"policy {policy.name} decided"
     try:
-        decision = policy.decide(block) if policy.name in BUILT_IN else _in_time(policy, block, longest_seconds)
+        decision = policy.decide(block) if policy.name in BUILT_IN else _in_time(policy, block)
     except (Exception, SystemExit) as error:  # a policy that exits must not end the allocator
         cause = f"{type(error).__name__}: {error}{_place(error)}"
         raise ValueError(f"policy {policy.name} could not decide on {block.num_prompts} prompts: {cause}") from error
@@ -57,7 +57,7 @@ def budget_warning(policy: Policy, block: Block, decision: Decision) -> str:
     return f"policy {policy.name} expects to spend {spent} where the budget is {asked:.0f}"
 
 
-def _in_time(policy: Policy, block: Block, longest_seconds: float) -> Decision:
+def _in_time(policy: Policy, block: Block) -> Decision:
     answer: Future[Decision] = Future()
 
     def ask() -> None:
@@ -69,11 +69,11 @@ def _in_time(policy: Policy, block: Block, longest_seconds: float) -> Decision:
     try:
         with redirect_stdout(sys.stderr):  # a command's results go to standard output
             Thread(target=ask, name=f"policy {policy.name}", daemon=True).start()  # a thread cannot be stopped
-            return answer.result(longest_seconds)
+            return answer.result(_LONGEST_SECONDS)
     except TimeoutError as error:
         if answer.done():  # the policy itself raised TimeoutError
             raise
-        raise TimeoutError(f"it took longer than {longest_seconds:g} s") from error
+        raise TimeoutError(f"it took longer than {_LONGEST_SECONDS:g} s") from error
 
 
 def _check_sizes(decided: str, block: Block, sizes: npt.NDArray[Any]) -> None:
@@ -108,18 +108,14 @@ def _check_remarks(decided: str, block: Block, decision: Decision) -> None:
         raise ValueError(f"{decided} is_explored of {np.shape(explored)}; give booleans of shape ({m},)")
     if not isinstance(decision.bound, str):
         raise ValueError(f"{decided} bound {quoted(decision.bound, 80)}; use a string, which may be empty")
-    if (
-        not isinstance(decision.memory, Sequence)
-        or len(decision.memory) > _MOST_MEMORY
-        or not _are_finite(decision.memory)
-    ):
-        raise ValueError(
-            f"{decided} memory {quoted(decision.memory, 80)}; give a tuple of at most {_MOST_MEMORY} finite numbers"
-        )
+    memory = decision.memory
+    if not isinstance(memory, Sequence) or len(memory) > _MOST_MEMORY or not all(map(_is_finite, memory)):
+        fix = f"give a tuple of at most {_MOST_MEMORY} finite numbers"
+        raise ValueError(f"{decided} memory {quoted(memory, 80)}; {fix}")
 
 
-def _are_finite(numbers: Sequence[Any]) -> bool:
-    return all(isinstance(number, int | float | np.number) and np.isfinite(number) for number in numbers)
+def _is_finite(number: Any) -> bool:
+    return isinstance(number, int | float | np.number) and bool(np.isfinite(number))
 
 
 def _refuse(decided: str, block: Block, sizes: npt.NDArray[Any], wrong: BoolArray) -> None:

@@ -4,7 +4,7 @@ The estimate is Gaussian (a Laplace approximation). With each policy version it 
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from typing import ClassVar, Self
 
 import numpy as np
 from scipy.optimize import minimize  # type: ignore[import-untyped]  # has no type hints
@@ -19,21 +19,42 @@ LogLikelihood = Callable[[FloatArray], tuple[float, FloatArray]]
 """From d parameters to the log-likelihood of m visits, and its gradient for each visit, shape (d, m)."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
-class Parameters:
-    """d parameters: where they start, the precision of that guess (d, d), and their limits (d, 2)."""
+class Fitted:
+    """The estimate of d parameters for the prompts of one source, with its uncertainty. It never changes.
 
-    start: FloatArray
-    start_precision: FloatArray
-    limits: FloatArray
+    A subclass says where they start, how precise that guess is, shape (d, d), and their limits, shape (d, 2).
+    """
 
-    def refit(
-        self, mean: FloatArray, precision: FloatArray, log_likelihood: LogLikelihood, *, age: int
-    ) -> tuple[FloatArray, FloatArray]:
-        """Mean and precision after new results, from those of `age` policy versions ago."""
-        kept = _KEPT ** max(age, 0)
-        faded = kept * precision + (1 - kept) * self.start_precision
-        centre = np.linalg.solve(faded, kept * precision @ mean + (1 - kept) * self.start_precision @ self.start)
+    START: ClassVar[FloatArray]
+    START_PRECISION: ClassVar[FloatArray]
+    LIMITS: ClassVar[FloatArray]
+
+    def __init__(self, mean: FloatArray | None = None, precision: FloatArray | None = None, policy_version: int = 0):
+        self.mean = self.START if mean is None else mean
+        self.precision = self.START_PRECISION if precision is None else precision
+        self.policy_version = policy_version
+        """That of the newest results."""
+
+    def numbers(self) -> list[float]:
+        """The whole state: the policy version, the mean and the precision."""
+        return [self.policy_version, *self.mean.tolist(), *self.precision.ravel().tolist()]
+
+    @classmethod
+    def from_numbers(cls, numbers: Sequence[float]) -> Self:
+        """The reverse of `numbers`. Raises ValueError if they are not a valid state."""
+        size = cls.START.size
+        if len(numbers) == 1 + size + size**2:
+            mean, precision = np.array(numbers[1 : 1 + size]), np.reshape(numbers[1 + size :], (size, size))
+            if (np.abs(mean) < 30).all() and (np.linalg.eigvalsh(precision) > 0).all():
+                return cls(mean, precision, int(numbers[0]))
+        raise ValueError("the model of the acceptance rates is damaged; restore an unmodified snapshot")
+
+    def _after(self, log_likelihood: LogLikelihood, policy_version: int) -> Self:
+        """The estimate after new results of this policy version."""
+        kept = _KEPT ** max(policy_version - self.policy_version, 0)
+        faded = kept * self.precision + (1 - kept) * self.START_PRECISION
+        weighted = kept * self.precision @ self.mean + (1 - kept) * self.START_PRECISION @ self.START
+        centre = np.linalg.solve(faded, weighted)
 
         def loss(values: FloatArray) -> tuple[float, FloatArray]:
             likelihood, scores = log_likelihood(values)
@@ -41,28 +62,10 @@ class Parameters:
             return float(pull @ (values - centre)) / 2 - likelihood, pull - scores.sum(axis=1)
 
         options = {"maxiter": 30, "ftol": 1e-6}
-        best = minimize(loss, centre, jac=True, method="L-BFGS-B", bounds=self.limits, options=options).x
+        best = minimize(loss, centre, jac=True, method="L-BFGS-B", bounds=self.LIMITS, options=options).x
         scores = log_likelihood(best)[1]
         information = (scores[:, None] * scores).sum(axis=2)  # no BLAS, whose rounding depends on the threads
-        return best, faded + information
-
-    @property
-    def num_numbers(self) -> int:
-        """The length of a saved state: the policy version, the mean and the precision."""
-        return 1 + self.start.size + self.start.size**2
-
-    def restore(self, numbers: Sequence[float]) -> tuple[FloatArray, FloatArray, int]:
-        """Mean, precision and policy version from a saved state.
-
-        Raises:
-            ValueError: it is not a valid one.
-        """
-        size = self.start.size
-        if len(numbers) == self.num_numbers:
-            mean, precision = np.array(numbers[1 : 1 + size]), np.reshape(numbers[1 + size :], (size, size))
-            if (np.abs(mean) < 30).all() and (np.linalg.eigvalsh(precision) > 0).all():
-                return mean, precision, int(numbers[0])
-        raise ValueError("the model of the acceptance rates is damaged; restore an unmodified snapshot")
+        return type(self)(best, faded + information, max(policy_version, self.policy_version))
 
 
 def beta_binomial(counts: FloatArray, results: FloatArray) -> tuple[float, FloatArray]:

@@ -10,20 +10,12 @@ predictions that say nothing lose their trust, and all prompts get the same prio
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import NamedTuple, Self
 
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
-from gvm_allocator.allocation.select.fitting import Parameters, beta_binomial
-
-PARAMETERS = Parameters(
-    start=np.array([0.0, 0.5, 0.0, 0.5]),
-    start_precision=np.eye(4) / 0.5**2,
-    limits=np.array([(-3.0, 3.0), (0.0, 1.5), (-3.0, 3.0), (0.0, 1.5)]),
-)
-"""Shift and trust of the log odds, then of the log strength."""
+from gvm_allocator.allocation.select.fitting import Fitted, beta_binomial
 
 _LEAST_RATE = 0.01
 """No prediction is closer to 0 or 1, so that a few results of its own can overrule it."""
@@ -50,27 +42,16 @@ class Predictions(NamedTuple):
         return Predictions(self.rates[indices], self.disagreements[indices])
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class PredictionTrust:
-    """The four numbers for the prompts of one source, and their uncertainty."""
+class PredictionTrust(Fitted):
+    """The four numbers: shift and trust of the log odds, then of the log strength."""
 
-    weights: FloatArray = field(default_factory=PARAMETERS.start.copy)
-    precision: FloatArray = field(default_factory=PARAMETERS.start_precision.copy)
-    policy_version: int = 0
-    """The policy version of the newest results."""
-
-    @classmethod
-    def from_numbers(cls, numbers: Sequence[float]) -> Self:
-        """The reverse of `numbers`, see `Parameters.restore`."""
-        return cls(*PARAMETERS.restore(numbers))
-
-    def numbers(self) -> list[float]:
-        """The whole state."""
-        return [self.policy_version, *self.weights.tolist(), *self.precision.ravel().tolist()]
+    START = np.array([0.0, 0.5, 0.0, 0.5])
+    START_PRECISION = np.eye(4) / 0.5**2
+    LIMITS = np.array([(-3.0, 3.0), (0.0, 1.5), (-3.0, 3.0), (0.0, 1.5)])
 
     def priors(self, source_prior: FloatArray, predictions: Predictions) -> FloatArray:
         """Each prompt's a and b before its own results, shape (2, m). `source_prior` has the shape (2,)."""
-        return _priors(self.weights, source_prior, _features(source_prior, predictions))[0]
+        return _priors(self.mean, source_prior, _features(source_prior, predictions))[0]
 
     def refit(
         self,
@@ -89,9 +70,7 @@ class PredictionTrust:
             likelihood, slopes = beta_binomial(priors + counts, results)
             return likelihood, (derivatives * slopes).sum(axis=1)
 
-        age = policy_version - self.policy_version
-        weights, precision = PARAMETERS.refit(self.weights, self.precision, log_likelihood, age=age)
-        return PredictionTrust(weights, precision, max(policy_version, self.policy_version))
+        return self._after(log_likelihood, policy_version)
 
 
 def _features(source_prior: FloatArray, predictions: Predictions) -> FloatArray:

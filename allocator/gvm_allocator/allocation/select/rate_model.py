@@ -11,21 +11,13 @@ value for accepted and one for rejected samples. All six are fitted to how well 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple, Self
+from typing import NamedTuple
 
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
-from gvm_allocator.allocation.select.fitting import Parameters, beta_binomial
-
-PARAMETERS = Parameters(
-    start=np.log(np.repeat([0.5, 0.02, 0.5], 2)),
-    start_precision=np.diag(np.repeat([1.0, 3.0, 2.0], 2) ** -2),
-    limits=np.repeat([(-5.0, 5.0), (-9.0, 4.0), (-7.0, 1.0)], 2, axis=0),
-)
-"""Logarithms of prior, drift and trust."""
+from gvm_allocator.allocation.select.fitting import Fitted, beta_binomial
 
 MOST_KNOWN = 32
 """Results from before the run count as at most this many samples, so that new results can overrule them."""
@@ -53,50 +45,36 @@ def known_counts(accepted: Sequence[float], samples: Sequence[float], num_prompt
     return np.array([k, n - k]) * (MOST_KNOWN / np.maximum(n, MOST_KNOWN))
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class RateModel:
-    """The six parameters for the prompts of one source, and their uncertainty."""
+class RateModel(Fitted):
+    """The six parameters: the logarithms of prior, drift and trust."""
 
-    logs: FloatArray = field(default_factory=PARAMETERS.start.copy)
-    precision: FloatArray = field(default_factory=PARAMETERS.start_precision.copy)
-    policy_version: int = 0
-    """The policy version of the newest results."""
-
-    @classmethod
-    def from_numbers(cls, numbers: Sequence[float]) -> Self:
-        """The reverse of `numbers`, see `Parameters.restore`."""
-        return cls(*PARAMETERS.restore(numbers))
-
-    def numbers(self) -> list[float]:
-        """The whole state."""
-        return [self.policy_version, *self.logs.tolist(), *self.precision.ravel().tolist()]
+    START = np.log(np.repeat([0.5, 0.02, 0.5], 2))
+    START_PRECISION = np.diag(np.repeat([1.0, 3.0, 2.0], 2) ** -2)
+    LIMITS = np.repeat([(-5.0, 5.0), (-9.0, 4.0), (-7.0, 1.0)], 2, axis=0)
 
     @property
     def prior(self) -> FloatArray:
         """a and b of a prompt of which nothing is known."""
-        return np.exp(self.logs[:2])
+        return np.exp(self.mean[:2])
 
     def remembered_results(self, history: History) -> FloatArray:
         """The prompts' earlier results after fading with age, shape (2, m)."""
-        return history.earlier * _share_left(self.logs, history)
+        return history.earlier * _share_left(self.mean, history)
 
     def forecast(self, history: History) -> FloatArray:
         """a and b, shape (2, m)."""
-        return _forecast(self.logs, history)[0]
+        return _forecast(self.mean, history)[0]
 
     def evidence(self, history: History) -> FloatArray:
         """What `forecast` adds to the prior, shape (2, m)."""
-        return self.remembered_results(history) + np.exp(self.logs[4:, None]) * history.known
+        return self.remembered_results(history) + np.exp(self.mean[4:, None]) * history.known
 
     def refit(self, history: History, results: FloatArray, policy_version: int) -> RateModel:
         """The model that has also seen these numbers of accepted and rejected samples, shape (2, m).
 
         Which prompts were sampled depends only on their histories, so the choice does not bias the fit.
         """
-        log_likelihood = partial(_log_likelihood, history=history, results=results)
-        age = policy_version - self.policy_version
-        logs, precision = PARAMETERS.refit(self.logs, self.precision, log_likelihood, age=age)
-        return RateModel(logs, precision, max(policy_version, self.policy_version))
+        return self._after(partial(_log_likelihood, history=history, results=results), policy_version)
 
 
 def _share_left(logs: FloatArray, history: History) -> FloatArray:

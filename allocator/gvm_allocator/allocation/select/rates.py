@@ -9,7 +9,7 @@ from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_allocator.allocation.estimates.observations import judged_results
 from gvm_allocator.allocation.estimates.rows import Rows
 from gvm_allocator.allocation.select.predictions import Predictions, PredictionTrust
-from gvm_allocator.allocation.select.rate_model import PARAMETERS, History, RateModel, known_counts
+from gvm_allocator.allocation.select.rate_model import History, RateModel, known_counts
 from gvm_api.wire import ObserveRequest, PriorSource
 
 
@@ -24,7 +24,7 @@ class FittedRates:
     """The fitted models of all sources. It starts from `numbers`, a saved state, if given."""
 
     def __init__(self, numbers: Sequence[Sequence[float]] = ()) -> None:
-        end = 1 + PARAMETERS.num_numbers
+        end = 1 + len(RateModel().numbers())
         self._models = {int(row[0]): RateModel.from_numbers(row[1:end]) for row in numbers if row}
         self._trusts = {int(row[0]): PredictionTrust.from_numbers(row[end:]) for row in numbers if row[end:]}
 
@@ -47,11 +47,8 @@ class FittedRates:
                 trust = self._trusts.get(source, PredictionTrust())
                 prior[:, members] = trust.priors(model.prior, predictions.subset(members))
                 counts[:, members] = prior[:, members] + model.evidence(earlier)
-        origin: PriorSource = "population" if self._models else "fixed"
-        if predictions is not None:
-            origin = "predicted"
-        strength = float(prior.sum()) / max(len(rows), 1)
-        return counts[0], counts[1], Prior(origin, strength)
+        origin: PriorSource = "predicted" if predictions is not None else "population" if self._models else "fixed"
+        return counts[0], counts[1], Prior(origin, strength=float(prior.sum()) / max(len(rows), 1))
 
     def learn_trust(self, rows: Rows, request: ObserveRequest) -> None:
         """Fit the trust in predictions to new results of these rows. Call it before `learn_and_discount`."""
@@ -75,11 +72,9 @@ class FittedRates:
         rows, results = all_rows.subset(at), judged_results(request.outcomes)
         history, remembered = _history_before(rows, request), np.empty_like(results)
         for source, members in _by_source(rows):
-            model = self._models.get(source, RateModel())
-            self._models[source] = model = model.refit(
-                history.subset(members), results[:, members], request.policy_version
-            )
-            remembered[:, members] = model.remembered_results(history.subset(members))
+            earlier = history.subset(members)
+            model = self._models.get(source, RateModel()).refit(earlier, results[:, members], request.policy_version)
+            self._models[source], remembered[:, members] = model, model.remembered_results(earlier)
         share = (remembered.sum(axis=0) + 1e-9) / (history.earlier.sum(axis=0) + 1e-9)
         all_rows["accepted"][at], all_rows["rejected"][at] = remembered
         all_rows["samples"][at], all_rows["tokens"][at] = share * rows["samples"], share * rows["tokens"]

@@ -81,17 +81,11 @@ COEFFICIENTS: Final[Mapping[str, Coefficients]] = MappingProxyType({"gvm_paper":
 
 
 def get_coefficients(policy: str) -> Coefficients:
-    """The coefficients of a policy.
-
-    Raises:
-        ValueError: the policy has none.
-    """
-    try:
-        return COEFFICIENTS[policy]
-    except KeyError:
-        raise ValueError(
-            f"policy {policy!r} plans no sizes in two stages; use one of: {', '.join(sorted(COEFFICIENTS))}"
-        ) from None
+    """The coefficients of a policy. Raises ValueError if it has none."""
+    if policy not in COEFFICIENTS:
+        names = ", ".join(sorted(COEFFICIENTS))
+        raise ValueError(f"policy {policy!r} plans no sizes in two stages; use one of: {names}")
+    return COEFFICIENTS[policy]
 
 
 def _refuse(field: str, values: FloatArray, wrong: BoolArray, wanted: str) -> None:

@@ -8,13 +8,8 @@ import numpy as np
 from gvm_allocator.allocation.apportion import apportion
 from gvm_allocator.allocation.arrays import IntArray
 from gvm_allocator.allocation.estimates.observations import Observations
-from gvm_allocator.allocation.two_stage.beliefs import Belief, believe, believe_pilot
-from gvm_allocator.allocation.two_stage.coefficients import (
-    COEFFICIENTS,
-    PromptStatistics,
-    TwoStageSettings,
-    get_coefficients,
-)
+from gvm_allocator.allocation.two_stage.beliefs import believe, believe_pilot
+from gvm_allocator.allocation.two_stage.coefficients import COEFFICIENTS, PromptStatistics, TwoStageSettings
 from gvm_allocator.allocation.two_stage.reference import reference_sizes
 from gvm_allocator.allocation.two_stage.variance import predicted_variance
 from gvm_api.spec import AllocationSpec
@@ -29,20 +24,27 @@ def make_plan(allocation: AllocationSpec, observations: Observations, request: P
     """
     if allocation.policy not in COEFFICIENTS:
         raise ValueError(f"policy {allocation.policy} has no two stages; ask for rules, POST /v1/jobs/{{job}}/rules")
-    is_reference = allocation.parity == "reference"
-    belief = _belief(allocation, observations, request)
     pooled = _pooled_sizes(request)
-    if is_reference:
+    if allocation.parity == "reference":
+        belief = believe_pilot(observations, request.prompt_ids, request.iteration)
         sizes = reference_sizes(
             belief.accept_rate, belief.grad_norm, request.budget, alpha=allocation.alpha, beta=allocation.beta
         )
         floor, cap = 0, None
         even = apportion(np.ones(sizes.size), request.budget)
     else:
+        belief = believe(
+            observations,
+            request.prompt_ids,
+            allocation,
+            iteration=request.iteration,
+            policy_version=request.policy_version,
+            gradient_source=request.gradient_source,
+        )
         floor, cap = allocation.min_samples, allocation.max_samples
         statistics = PromptStatistics(accept_rate=belief.accept_rate, grad_norm=belief.grad_norm)
         settings = TwoStageSettings(alpha=allocation.alpha, beta=allocation.beta)
-        coefficients = get_coefficients(allocation.policy)(statistics, settings)
+        coefficients = COEFFICIENTS[allocation.policy](statistics, settings)
         # Pooled pilot samples count: the variance depends on all of a prompt's samples, not only on the new ones.
         total = request.budget + int(pooled.sum())
         sizes = apportion(coefficients, total, floor=pooled + floor, cap=pooled + cap) - pooled
@@ -70,16 +72,3 @@ def _pooled_sizes(request: PlanRequest) -> IntArray:
             "give one for each prompt, or none at all"
         )
     return np.array(request.pooled_sizes, dtype=np.int64)
-
-
-def _belief(allocation: AllocationSpec, observations: Observations, request: PlanRequest) -> Belief:
-    if allocation.parity == "reference":
-        return believe_pilot(observations, request.prompt_ids, request.iteration)
-    return believe(
-        observations,
-        request.prompt_ids,
-        allocation,
-        iteration=request.iteration,
-        policy_version=request.policy_version,
-        gradient_source=request.gradient_source,
-    )

@@ -23,8 +23,6 @@ def reference_sizes(
         accept_rates: p̂_i, shape (m,).
         grad_norms: Ĝ_i, shape (m,).
         budget: N, samples.
-        alpha: α of the regulariser.
-        beta: β of the regulariser.
 
     Returns:
         Sizes, shape (m,), 0 where p̂ = 0 or Ĝ = 0.

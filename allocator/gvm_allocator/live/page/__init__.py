@@ -22,7 +22,7 @@ from pathlib import Path
 
 from fastapi import Request, Response
 
-from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
+from gvm_allocator.live.answers import accepts_gzip, has_content
 from gvm_runs.display.charts import CHARTS, PLAN_CHARTS, REWARDS
 from gvm_runs.figures.spending import PARTS
 from gvm_runs.figures.variance import PILOT_CAVEAT, RECENT_ITERATIONS
@@ -85,7 +85,7 @@ class Page:
             "X-Content-Type-Options": "nosniff",
         }
         if has_content(request, document.etag):
-            return not_modified(headers)
+            return Response(status_code=304, headers=headers)
         return _gzip_response(request, document.html, "text/html", headers)
 
     def script(self, request: Request, name: str) -> Response:

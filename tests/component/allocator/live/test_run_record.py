@@ -378,6 +378,7 @@ def test_variance_ratio_excludes_rolled_back_iterations(run_dir: Path, file: Met
 
 def test_run_facts_come_from_the_job_file(run_dir: Path) -> None:
     facts = RunRecord(run_dir).facts()
+    assert facts is not None
     assert (facts.namespace, facts.model, facts.algorithm, facts.policy) == ("lab", "tiny", "raftpp", "gvm_auto")
     assert (facts.samples_per_prompt, facts.prompts_per_iteration, facts.max_iterations) == (4, 64, 20)
     assert facts.evaluation_sets == ("heldout",)
@@ -489,14 +490,10 @@ def test_no_record_without_the_token(call: Call, path: str) -> None:
         assert refused.headers["www-authenticate"] == "Bearer"
 
 
-def test_a_token_opens_its_own_jobs_only(store: Store, run_dir: Path) -> None:
-    call = caller(create_app(store, {"sums": "secret", "other": "hidden"}, run_dir=run_dir))
+def test_only_the_token_lists_the_jobs(call: Call) -> None:
     register(call)
-    call("/v1/jobs/other", "PUT", token="hidden", json={"allocation": {}})
     assert call("/v1/jobs").json() == {"jobs": ["sums"]}
-    assert call("/v1/jobs", token="hidden").json() == {"jobs": ["other"]}
-    assert call("/v1/jobs", token="neither").status_code == 401
-    assert call("/v1/jobs/sums/run", token="hidden").status_code == 401
+    assert call("/v1/jobs", token="other").status_code == 401
 
 
 def test_unknown_job_is_404_and_invalid_query_is_422(call: Call) -> None:

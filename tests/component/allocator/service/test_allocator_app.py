@@ -388,19 +388,9 @@ def test_a_pages_proof_of_any_token_allows_reads_but_not_writes(call: Call, toke
     assert call("PUT", "/v1/jobs/sums/progress", json={"phase": "Running"}, headers=page).status_code == 401
 
 
-def test_each_job_may_have_a_token_of_its_own(store: Store) -> None:
-    call = caller(create_app(store, {"sums": "secret", "other": "hidden"}))
-    body = {"allocation": ALLOCATION}
-    assert call("PUT", "/v1/jobs/sums", json=body).status_code == 200
-    assert call("PUT", "/v1/jobs/other", json=body).status_code == 401
-    assert call("PUT", "/v1/jobs/third", json=body, headers={"Authorization": "Bearer "}).status_code == 401
-    assert call("PUT", "/v1/jobs/other", json=body, headers={"Authorization": "Bearer hidden"}).status_code == 200
-
-
-@pytest.mark.parametrize("token", ["", {}, {"sums": ""}])
-def test_an_empty_token_is_refused(store: Store, token: Any) -> None:
+def test_an_empty_token_is_refused(store: Store) -> None:
     with pytest.raises(ValueError, match="set GVM_ALLOCATOR_TOKEN"):
-        create_app(store, token)
+        create_app(store, "")
 
 
 @pytest.mark.parametrize(

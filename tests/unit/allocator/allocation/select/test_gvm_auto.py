@@ -137,7 +137,7 @@ def test_the_trust_is_fitted_to_what_predictions_are_worth(truth):
         accepted = rng.binomial(WIDTH, rng.beta(*PredictionTrust(np.array(truth)).priors(prior, predictions)))
         results = np.array([accepted, WIDTH - accepted], dtype=float)
         trust = trust.refit(prior, predictions, counts=np.zeros((2, size)), results=results, policy_version=version)
-    assert trust.weights == pytest.approx(truth, abs=0.08)
+    assert trust.mean == pytest.approx(truth, abs=0.08)
 
 
 def test_a_fully_trusted_prior_has_the_predicted_mean_and_disagreement():

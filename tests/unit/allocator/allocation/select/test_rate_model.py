@@ -82,7 +82,7 @@ def test_fit_recovers_the_true_parameters():
         history = History(earlier, rng.integers(1, 30, 20_000), known)
         accepted = rng.binomial(8, rng.beta(*truth.forecast(history)))
         model = model.refit(history, np.array([accepted, 8.0 - accepted]), 0)
-    assert model.logs == pytest.approx(truth.logs, abs=0.15)
+    assert model.mean == pytest.approx(truth.mean, abs=0.15)
 
 
 def with_fixed_memory(rates, memory):
