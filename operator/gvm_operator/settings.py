@@ -162,11 +162,10 @@ def read_job_defaults(value: object) -> JobDefaults:
     Raises:
         ValueError: they are invalid. The message names the field.
     """
-    without_nulls = (
-        {key: inner for key, inner in value.items() if inner is not None} if isinstance(value, dict) else value
-    )
+    if isinstance(value, dict):
+        value = {key: inner for key, inner in value.items() if inner is not None}
     try:
-        return JobDefaults.model_validate(without_nulls, by_alias=True, by_name=False)
+        return JobDefaults.model_validate(value, by_alias=True, by_name=False)
     except ValidationError as error:
         problem = spec_error(JobDefaults, error.errors()[0])
         raise problem.at(f"jobDefaults.{problem.field}".rstrip(".")) from error
@@ -183,19 +182,18 @@ def describe_settings() -> str:
 
 def read_settings_to_serve(environment: Mapping[str, str] = os.environ) -> tuple[Settings, str]:
     """`read_settings`, but invalid jobDefaults are left out, and their problem is returned: running jobs need none."""
-    variable = f"{PREFIX}JOB_DEFAULTS"
-    without_defaults = read_settings({**environment, variable: ""})
+    without_defaults = read_settings({**environment, f"{PREFIX}JOB_DEFAULTS": ""})
     try:
         return read_settings(environment), ""
-    except ValueError as error:
-        return without_defaults, str(error).removeprefix(f"{variable}: ")
+    except SpecError as error:
+        return without_defaults, str(error.at(""))
 
 
 def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
     """Read the settings from the environment. Empty variables are ignored.
 
     Raises:
-        ValueError: a value is invalid, or a variable with our prefix is unknown. The message names it.
+        SpecError: a value is invalid, or a variable with our prefix is unknown. Its field is the variable.
     """
     variables = {
         name.removeprefix(PREFIX).lower(): value
@@ -213,12 +211,7 @@ def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
         first = error.errors(include_url=False)[0]
         name = PREFIX + str(first["loc"][0]).upper()
         if isinstance(cause := first.get("ctx", {}).get("error"), SpecError):
-            raise ValueError(f"{name}: {cause}") from error
-        hint = (
-            ""
-            if first["type"] != "extra_forbidden"
-            else f"; valid settings: {', '.join(sorted(Settings.model_fields))}"
-        )
-        raise ValueError(
-            one_line(f"{name}: {first.get('input')!r} is not valid: {first['msg']}{hint}", 1000)
-        ) from error
+            raise SpecError.wrapping(cause, field=name) from error
+        reason = one_line(f"{first.get('input')!r} is not valid: {first['msg']}", 1000)
+        fix = f"valid settings: {', '.join(sorted(Settings.model_fields))}"
+        raise SpecError(name, reason, fix if first["type"] == "extra_forbidden" else "") from error

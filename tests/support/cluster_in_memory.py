@@ -459,12 +459,12 @@ class FakeOperator:
             return ReconcileResult()
         self.decision = self.decide()
         try:
-            outcome = carry_out(self.cluster, self.observed(), self.decision, self.cache.store)
+            _, done = carry_out(self.cluster, self.observed(), self.decision, self.cache.store)
         except ClusterError as error:
             if error.code != 409:
                 raise
         else:
-            assert not outcome.is_refused
+            assert not done.refusals
         return self.decision
 
     def run(self, num_rounds: int = 3) -> ReconcileResult:

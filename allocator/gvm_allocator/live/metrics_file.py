@@ -50,6 +50,16 @@ class MetricsFile:
         self._path = path
         self._forget()
 
+    def _forget(self) -> None:
+        self._lines: list[Line] = []
+        self._offset, self._tail = 0, b""
+        """The number of bytes that were read as complete lines, and the last of them."""
+        self._seen = (0, 0, 0)
+        self._recent: list[IterationRecord] = []
+        self.relevant = []
+        self.num_unreadable = 0
+        self.revision = secrets.token_hex(6)
+
     @property
     def lines(self) -> Sequence[Line]:
         """One line per iteration, ascending. If an iteration was repeated, the last line counts."""
@@ -99,16 +109,6 @@ class MetricsFile:
     def _continues(self, descriptor: int) -> bool:
         tail = os.pread(descriptor, len(self._tail), self._offset - len(self._tail))
         return tail == self._tail
-
-    def _forget(self) -> None:
-        self._lines: list[Line] = []
-        self._offset, self._tail = 0, b""
-        """The number of bytes that were read as complete lines, and the last of them."""
-        self._seen = (0, 0, 0)
-        self._recent: list[IterationRecord] = []
-        self.relevant = []
-        self.num_unreadable = 0
-        self.revision = secrets.token_hex(6)
 
     def _add(self, text: bytes) -> None:
         record = read_record(text)

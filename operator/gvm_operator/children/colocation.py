@@ -10,6 +10,7 @@ import re
 
 from gvm_api import env
 from gvm_api.base import Manifest
+from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob, LearnerSpec
 from gvm_operator.children import containers
 from gvm_operator.children.merge import merge
@@ -24,7 +25,7 @@ _READINESS = {"tcpSocket": {"port": "http"}, "periodSeconds": 5}
 
 def shared_pod(job: GVMTrainingJob, site: Site) -> tuple[GVMTrainingJob, Manifest]:
     """The job with a learner that has the servers' resources and volumes too, and the container for both."""
-    job = job.model_copy(update={"spec": job.spec.model_copy(update={"learner": _enlarged_learner(job)})})
+    job = with_value(job, "spec.learner", _enlarged_learner(job))
     learner, server = containers.learner(job, site), containers.rollout(job, site)
     container = {**learner, "env": [*learner["env"], *_server_variables(server)], "readinessProbe": _READINESS}
     if sources := [

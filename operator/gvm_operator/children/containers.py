@@ -31,7 +31,7 @@ EnvEntry = dict[str, Any]
 def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     """A vLLM server with the policy, and with weight transfer enabled."""
     spec = job.spec
-    on_gpu = spec.rollout.resources.num_gpus > 0
+    on_gpu, backend = spec.rollout.resources.num_gpus > 0, spec.weight_sync.backend
     longest, concurrency = spec.longest_sequence, spec.rollout.fixed_concurrency
     places = concurrency and num_places(concurrency, spec.num_probes, spec.rollout.engine_args)
     args = {
@@ -43,7 +43,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "max-model-len": longest,
         "max-num-seqs": places,  # without it, `gvm_vllm.sizing` chooses
         "seed": spec.algorithm.seed,
-        "weight-transfer-config": json.dumps({"backend": _transfer_backend(spec.weight_sync.backend)}),
+        "weight-transfer-config": json.dumps({"backend": "nccl" if backend == "nccl" else f"gvm_{backend}"}),
         "tensor-parallel-size": spec.rollout.tensor_parallel_size,
         **_image_args(spec, on_gpu=on_gpu),
         "scheduling-policy": "priority",  # later turns go first
@@ -65,7 +65,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         **spec.rollout.engine_args,
     }
     variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN, "VLLM_HOST_IP": env.LOOPBACK}
-    variables |= env.on_loopback(nccl=spec.weight_sync.backend != "nccl")  # its workers share its pod
+    variables |= env.on_loopback(nccl=backend != "nccl")  # its workers share its pod
     variables[env.ALLOCATOR_URL] = site.allocator_url
     variables |= _GPU_SERVER if on_gpu else _CPU_SERVER
     if spec.rollout.shares_gpus:
@@ -220,7 +220,3 @@ def _flags(args: dict[str, Any]) -> list[str]:
         elif value is not None:
             flags += [f"--{name}"] if value is True else [f"--{name}", str(value)]
     return flags
-
-
-def _transfer_backend(backend: str) -> str:
-    return "nccl" if backend == "nccl" else f"gvm_{backend}"

@@ -11,8 +11,9 @@ from gvm_api import names
 from gvm_api.base import Contract, Manifest
 from gvm_api.errors import SpecError
 from gvm_api.load import spec_error
+from gvm_api.paths import is_stated, with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, PodSpec
-from gvm_operator.children.labels import metadata
+from gvm_operator.children.labels import job_object
 from gvm_operator.children.merge import item_key
 from gvm_operator.children.unknown_keys import POD_FIELDS, unknown_keys_in
 
@@ -91,16 +92,13 @@ class JobDefaults(Contract):
 
 def with_default_access_modes(job: GVMTrainingJob, modes: Sequence[str]) -> GVMTrainingJob:
     """The job with these access modes, unless it has chosen its own or needs no claim."""
-    storage = job.spec.storage
-    if not modes or storage.volume or "access_modes" in storage.model_fields_set:
-        return job
-    return with_access_modes(job, modes)
+    has_chosen = job.spec.storage.volume or is_stated(job, "spec.storage.accessModes")
+    return with_access_modes(job, modes) if modes and not has_chosen else job
 
 
 def with_access_modes(job: GVMTrainingJob, modes: Sequence[str]) -> GVMTrainingJob:
     """The job with these access modes."""
-    storage = job.spec.storage.model_copy(update={"access_modes": tuple(dict.fromkeys(modes))})
-    return job.model_copy(update={"spec": job.spec.model_copy(update={"storage": storage})})
+    return with_value(job, "spec.storage.accessModes", tuple(dict.fromkeys(modes)))
 
 
 def _merge_env(defaults: Entries, own: Entries) -> Entries:
@@ -143,12 +141,8 @@ def _merge_entries(defaults: Sequence[Manifest], entries: Sequence[Manifest], ke
 
 def config_map(job: GVMTrainingJob, defaults: JobDefaults) -> Manifest:
     """The ConfigMap that records a job's defaults, for its later pods and for those that `gvm` starts."""
-    return {
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": metadata(job, names.defaults(job.metadata.name), "config"),
-        "data": {_FILE_NAME: defaults.model_dump_json(exclude_defaults=True)},
-    }
+    data = {_FILE_NAME: defaults.model_dump_json(exclude_defaults=True)}
+    return job_object(job, "v1", "ConfigMap", "config", name=names.defaults(job.metadata.name), data=data)
 
 
 def recorded_in(config: Manifest | None) -> JobDefaults:

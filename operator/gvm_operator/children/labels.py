@@ -1,7 +1,10 @@
 """Labels and metadata by which a job's objects are found."""
 
+import hashlib
+import json
 from typing import Any
 
+from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.metadata import CommonMetadataSpec
 
@@ -33,9 +36,13 @@ def labels(job: GVMTrainingJob, role: str) -> dict[str, str]:
     }
 
 
-def metadata(job: GVMTrainingJob, name: str, role: str) -> dict[str, Any]:
-    """The metadata of a child."""
-    return {"name": name, "namespace": job.metadata.namespace, **common(job, labels(job, role))}
+def job_object(
+    job: GVMTrainingJob, version: str, kind: str, role: str, *, name: str = "", **body: Any
+) -> dict[str, Any]:
+    """An object of the job, with `body` beside its metadata. Without a name, it has that of its role."""
+    name = name or names.child(job.metadata.name, role)
+    metadata = {"name": name, "namespace": job.metadata.namespace, **common(job, labels(job, role))}
+    return {"apiVersion": version, "kind": kind, "metadata": metadata, **body}
 
 
 def common(job: GVMTrainingJob, operator_labels: dict[str, str]) -> dict[str, Any]:
@@ -43,3 +50,8 @@ def common(job: GVMTrainingJob, operator_labels: dict[str, str]) -> dict[str, An
     user_metadata = job.spec.common_metadata or CommonMetadataSpec()
     annotations = {"annotations": dict(user_metadata.annotations)} if user_metadata.annotations else {}
     return {"labels": {**user_metadata.labels, **operator_labels}, **annotations}
+
+
+def checksum(value: object) -> str:
+    """A label's value that changes with a JSON value."""
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]

@@ -8,7 +8,7 @@ from functools import lru_cache
 from gvm_api import names, yaml_format
 from gvm_api.base import Manifest
 from gvm_api.job_file.written_out import annotations_for
-from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
+from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_operator.children import colocation, containers, model_copy, network
 from gvm_operator.children.defaults import JobDefaults, with_default_access_modes
 from gvm_operator.children.labels import (
@@ -17,8 +17,8 @@ from gvm_operator.children.labels import (
     READER_ANNOTATION,
     ROLE_LABEL,
     common,
+    job_object,
     labels,
-    metadata,
 )
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
@@ -44,32 +44,30 @@ def children(
     """All objects of a job, in the order in which they must be created.
 
     Args:
-        job: the validated job.
-        site: addresses, paths and images.
         token: bearer token between the job's own pods.
         attempt: number of the learner's gang, from 0.
         neighbours: who may connect to the pods. If None, no NetworkPolicies are created.
         defaults: the administrator's settings. The job file, which is compared with the job, only gets access modes.
     """
     job = model_copy.with_copies(job)
-    config = _config(with_default_access_modes(job, defaults.access_modes if defaults else ()))
+    name, file = job.metadata.name, job_file(with_default_access_modes(job, defaults.access_modes if defaults else ()))
     job = defaults.applied_to(job) if defaults else job
     policies = network.policies(job, neighbours) if neighbours is not None else []
+    secret: Manifest = {"type": "Opaque", "stringData": {containers.TOKEN_KEY: token}}
     objects = [
-        config,
-        _secret(job, token),
+        job_object(job, "v1", "ConfigMap", "config", name=names.config(name), data={JOB_FILE_NAME: file}),
+        job_object(job, "v1", "Secret", names.ALLOCATOR, name=names.token_secret(name), **secret),
         *claims(job, site),
         *policies,
         _service(job, names.ALLOCATOR, {"http": PORT}, headless=False),
         # Headless, because the learner needs the address of every server to send it weights.
         _service(job, names.ROLLOUT, {"http": PORT}, headless=True),
         _service(job, names.LEARNER, {"rendezvous": RENDEZVOUS_PORT, "weights": WEIGHTS_PORT}, headless=True),
-        _deployment(job, names.ALLOCATOR, 1, job.spec.allocator, containers.allocator(job, site), site),
-        _deployment(
-            job, names.ROLLOUT, job.spec.rollout.replicas, job.spec.rollout, containers.rollout(job, site), site
-        ),
+        _deployment(job, names.ALLOCATOR, 1, containers.allocator(job, site), site),
+        _deployment(job, names.ROLLOUT, job.spec.rollout.replicas, containers.rollout(job, site), site),
         learner_job(job, site, attempt),
-        *_disruption_budgets(job),  # last, because pods can do without them
+        # Last, because pods can do without them.
+        *(_disruption_budget(job, role) for role in names.ROLES if getattr(job.spec, role).max_unavailable is not None),
     ]
     if _shares_a_pod(job, site):
         return [child for child in objects if child["metadata"]["labels"][ROLE_LABEL] != names.ROLLOUT]
@@ -82,11 +80,8 @@ def _shares_a_pod(job: GVMTrainingJob, site: Site) -> bool:
 
 def main_containers(children: Sequence[Manifest]) -> dict[str, Manifest]:
     """The main container of each role among `children`, merged with the user's podTemplate."""
-    workloads = [child for child in children if child["kind"] in WORKLOADS]
-    return {
-        child["metadata"]["labels"]["app.kubernetes.io/component"]: child["spec"]["template"]["spec"]["containers"][0]
-        for child in workloads
-    }
+    templates = (child["spec"]["template"] for child in children if child["kind"] in WORKLOADS)
+    return {template["metadata"]["labels"][ROLE_LABEL]: template["spec"]["containers"][0] for template in templates}
 
 
 def job_file(job: GVMTrainingJob) -> str:
@@ -99,25 +94,6 @@ def job_file(job: GVMTrainingJob) -> str:
 def _job_file(name: str, namespace: str, spec: str, annotations: tuple[tuple[str, str], ...]) -> str:
     metadata = {"name": name, "namespace": namespace, "annotations": dict(annotations)}
     return yaml_format.dump({"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": json.loads(spec)})
-
-
-def _config(job: GVMTrainingJob) -> Manifest:
-    return {
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": metadata(job, names.config(job.metadata.name), "config"),
-        "data": {JOB_FILE_NAME: job_file(job)},
-    }
-
-
-def _secret(job: GVMTrainingJob, token: str) -> Manifest:
-    return {
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": metadata(job, names.token_secret(job.metadata.name), names.ALLOCATOR),
-        "type": "Opaque",
-        "stringData": {containers.TOKEN_KEY: token},
-    }
 
 
 def reader_annotation(job: GVMTrainingJob, site: Site) -> dict[str, str]:
@@ -137,12 +113,13 @@ def claims(job: GVMTrainingJob, site: Site) -> list[Manifest]:
     storage = job.spec.storage
     if storage.existing_claim or storage.volume:
         return []
-    claim_metadata = metadata(job, names.run_claim(job.metadata.name), "storage")
+    name = names.run_claim(job.metadata.name)
+    claim = job_object(job, "v1", "PersistentVolumeClaim", "storage", name=name)
     if storage.claim_retention_policy == "Retain":
         # Argo CD deletes objects without an owner that carry an application's name here and are not in its sources.
-        del claim_metadata["labels"][INSTANCE_LABEL]
-        claim_metadata["annotations"] = {**claim_metadata.get("annotations", {}), **reader_annotation(job, site)}
-    return [unowned_claim(job, claim_metadata["name"], storage.size) | {"metadata": claim_metadata}]
+        del claim["metadata"]["labels"][INSTANCE_LABEL]
+        claim["metadata"].setdefault("annotations", {}).update(reader_annotation(job, site))
+    return [unowned_claim(job, name, storage.size) | claim]
 
 
 def unowned_claim(job: GVMTrainingJob, name: str, size: str) -> Manifest:
@@ -155,27 +132,15 @@ def unowned_claim(job: GVMTrainingJob, name: str, size: str) -> Manifest:
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": claim_metadata, "spec": spec}
 
 
-def _disruption_budgets(job: GVMTrainingJob) -> list[Manifest]:
-    """A PodDisruptionBudget for each role that requests one."""
-    roles = {names.ROLLOUT: job.spec.rollout, names.ALLOCATOR: job.spec.allocator, names.LEARNER: job.spec.learner}
-
-    def limit(role: str, max_unavailable: int) -> Manifest:
-        if role != names.LEARNER:
-            # By default, servers that crash would keep nodes from being drained.
-            return {"maxUnavailable": max_unavailable, "unhealthyPodEvictionPolicy": "AlwaysAllow"}
+def _disruption_budget(job: GVMTrainingJob, role: str) -> Manifest:
+    max_unavailable = getattr(job.spec, role).max_unavailable
+    # By default, servers that crash would keep nodes from being drained.
+    spec = {"maxUnavailable": max_unavailable, "unhealthyPodEvictionPolicy": "AlwaysAllow"}
+    if role == names.LEARNER:
         # Kubernetes cannot evaluate maxUnavailable for the pods of a Job, and would then allow no disruption at all.
-        return {"minAvailable": max(0, job.spec.learner.replicas - max_unavailable)}
-
-    return [
-        {
-            "apiVersion": "policy/v1",
-            "kind": "PodDisruptionBudget",
-            "metadata": metadata(job, names.child(job.metadata.name, role), role),
-            "spec": {**limit(role, pods.max_unavailable), "selector": {"matchLabels": labels(job, role)}},
-        }
-        for role, pods in roles.items()
-        if pods.max_unavailable is not None
-    ]
+        spec = {"minAvailable": max(0, job.spec.learner.replicas - max_unavailable)}
+    spec["selector"] = {"matchLabels": labels(job, role)}
+    return job_object(job, "policy/v1", "PodDisruptionBudget", role, spec=spec)
 
 
 def _service(job: GVMTrainingJob, role: str, ports: dict[str, int], *, headless: bool) -> Manifest:
@@ -189,33 +154,21 @@ def _service(job: GVMTrainingJob, role: str, ports: dict[str, int], *, headless:
         spec["ports"] = [{**port, "appProtocol": "tcp"} for port in spec["ports"]]
         # The members of a gang must find each other before they are ready.
         spec["publishNotReadyAddresses"] = role == names.LEARNER
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": metadata(job, names.child(job.metadata.name, role), role),
-        "spec": spec,
-    }
+    return job_object(job, "v1", "Service", role, spec=spec)
 
 
-def _deployment(
-    job: GVMTrainingJob, role: str, replicas: int, pods: PodSpec, container: Manifest, site: Site
-) -> Manifest:
+def _deployment(job: GVMTrainingJob, role: str, replicas: int, container: Manifest, site: Site) -> Manifest:
     served = {**container, "ports": [_PORT], **_probes(job, role)}
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": metadata(job, names.child(job.metadata.name, role), role),
-        "spec": {
-            "replicas": replicas,
-            # A second allocator would open the same database, and an additional server would request GPUs that are in
-            # use.
-            "strategy": {"type": "Recreate"},
-            # Pods that are still loading a large model are not stuck.
-            "progressDeadlineSeconds": job.spec.run_policy.startup_deadline_seconds + _STARTED_LATE,
-            "selector": {"matchLabels": labels(job, role)},
-            "template": pod_template(job, role, pods, served, site),
-        },
+    spec = {
+        "replicas": replicas,
+        # A second allocator would open the same database, and an additional server would request GPUs that are in use.
+        "strategy": {"type": "Recreate"},
+        # Pods that are still loading a large model are not stuck.
+        "progressDeadlineSeconds": job.spec.run_policy.startup_deadline_seconds + _STARTED_LATE,
+        "selector": {"matchLabels": labels(job, role)},
+        "template": pod_template(job, role, getattr(job.spec, role), served, site),
     }
+    return job_object(job, "apps/v1", "Deployment", role, spec=spec)
 
 
 def _probes(job: GVMTrainingJob, role: str) -> Manifest:
@@ -253,19 +206,15 @@ def learner_job(job: GVMTrainingJob, site: Site, attempt: int) -> Manifest:
         container = containers.learner(job, site)
     learner = job.spec.learner
     name = names.learner_attempt(job.metadata.name, attempt)
-    job_metadata = metadata(job, name, names.LEARNER)
-    job_metadata["labels"] = {**job_metadata["labels"], ATTEMPT_LABEL: str(attempt)}
     template = pod_template(job, names.LEARNER, learner, {**container, "ports": [_PORT]}, site, gang=name)
-    template["metadata"]["labels"] = {**template["metadata"]["labels"], ATTEMPT_LABEL: str(attempt)}
-    return {
-        "apiVersion": "batch/v1",
-        "kind": "Job",
-        "metadata": job_metadata,
-        "spec": {
-            "completionMode": "Indexed",
-            "completions": learner.replicas,
-            "parallelism": learner.replicas,
-            "backoffLimit": 0,  # the operator restarts the whole gang after a failure
-            "template": template,
-        },
+    spec = {
+        "completionMode": "Indexed",
+        "completions": learner.replicas,
+        "parallelism": learner.replicas,
+        "backoffLimit": 0,  # the operator restarts the whole gang after a failure
+        "template": template,
     }
+    manifest = job_object(job, "batch/v1", "Job", names.LEARNER, name=name, spec=spec)
+    for labelled in (manifest, template):
+        labelled["metadata"]["labels"][ATTEMPT_LABEL] = str(attempt)
+    return manifest

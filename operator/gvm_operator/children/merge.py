@@ -10,10 +10,7 @@ _REPLACED = ("env", "volumeMounts", "volumes")
 def merge(base: Any, overlay: Any, *, replaces_items: bool = False) -> Any:
     """Merge `overlay` into `base`: mappings by key, lists of named objects by name. Everything else is replaced.
 
-    Args:
-        base: the generated part.
-        overlay: the user's part, which wins.
-        replaces_items: whether an object in a list replaces the one of the same name, instead of being merged with it.
+    With `replaces_items`, an object in a list replaces the one of the same name, instead of being merged with it.
 
     Example:
         merge({"containers": [{"name": "a", "image": "x"}]}, {"containers": [{"name": "a", "tty": True}]})

@@ -4,7 +4,6 @@ Its pod is the only one that mounts those jobs' volumes. It only gets claims of 
 has itself, so naming a job reveals nothing that its author could not mount.
 """
 
-import hashlib
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -13,11 +12,12 @@ from gvm_api import env, names
 from gvm_api.base import Manifest
 from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
 from gvm_api.job_models import JobModel
+from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
 from gvm_host.user_code import relative_to
 from gvm_operator.children import containers, placement
-from gvm_operator.children.labels import metadata
+from gvm_operator.children.labels import checksum, job_object
 from gvm_operator.children.pods import helper_template
 from gvm_operator.children.site import Site
 
@@ -49,23 +49,15 @@ def refuse_own_model(job: GVMTrainingJob) -> None:
 
 def with_copies(job: GVMTrainingJob, *, run: str = "") -> GVMTrainingJob:
     """The job as its pods get it, with the paths of the copies in its own run directory or in that of `run`."""
-
-    def with_copy(section: Any) -> Any:
-        model = JobModel.named_by(section.path or "") if section else None
-        return section.model_copy(update={"path": model.copy_in(run or job.metadata.name)}) if model else section
-
-    if not models_of(job):
-        return job
-    spec = job.spec
-    changes = {"model": with_copy(spec.model)}
-    if spec.algorithm.teacher is not None:
-        changes["algorithm"] = spec.algorithm.model_copy(update={"teacher": with_copy(spec.algorithm.teacher)})
-    return job.model_copy(update={"spec": spec.model_copy(update=changes)})
+    for field, model in job.spec.models.items():
+        if named := JobModel.named_by(model.path):
+            job = with_value(job, field, named.copy_in(run or job.metadata.name))
+    return job
 
 
 def models_label(job: GVMTrainingJob) -> str:
     """The value of `MODELS_LABEL`."""
-    return _checksum([sorted(model.uri for model in models_of(job).values()), placement.run_volume(job)])
+    return checksum([sorted(model.uri for model in models_of(job).values()), placement.run_volume(job)])
 
 
 def copy_job(job: GVMTrainingJob, site: Site, sources: Mapping[str, GVMTrainingJob]) -> Manifest:
@@ -90,15 +82,15 @@ def copy_job(job: GVMTrainingJob, site: Site, sources: Mapping[str, GVMTrainingJ
         placement.prefer_node_of(pod, name)
     container["env"] = [*container["env"], {"name": env.MODELS_TO_COPY, "value": json.dumps(requests)}]
     template["metadata"]["labels"][MODELS_LABEL] = models_label(job)
-    job_metadata = metadata(job, names.child(job.metadata.name, names.MODEL_COPY), names.MODEL_COPY)
-    job_metadata["labels"] |= {MODELS_LABEL: models_label(job), TEMPLATE_LABEL: _checksum(template)}
     spec = {
         "completions": 1,
         "backoffLimit": _NUM_RETRIES,
         "activeDeadlineSeconds": job.spec.run_policy.startup_deadline_seconds,
         "template": template,
     }
-    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": job_metadata, "spec": spec}
+    manifest = job_object(job, "batch/v1", "Job", names.MODEL_COPY, spec=spec)
+    manifest["metadata"]["labels"] |= {MODELS_LABEL: models_label(job), TEMPLATE_LABEL: checksum(template)}
+    return manifest
 
 
 def _resources(job: GVMTrainingJob, site: Site) -> Manifest:
@@ -157,7 +149,3 @@ def _mount(pod: Manifest, mount: Manifest, volume: Manifest) -> bool:
 
 def _source_of(volume: Mapping[str, Any]) -> Manifest:
     return {key: value for key, value in volume.items() if key != "name"}
-
-
-def _checksum(value: object) -> str:
-    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from gvm_api import names
 from gvm_api.base import Manifest
 from gvm_api.spec import GVMTrainingJob
-from gvm_operator.children.labels import labels, metadata
+from gvm_operator.children.labels import job_object, labels
 from gvm_operator.children.site import PORT, WEIGHTS_PORT
 
 _TUNNEL_PORT = 15008  # of Istio's ambient mode, which encrypts connections between pods
@@ -50,16 +50,8 @@ def policies(job: GVMTrainingJob, neighbours: Neighbours) -> list[Manifest]:
 
 
 def _policy(job: GVMTrainingJob, role: str, ingress: list[Manifest]) -> Manifest:
-    return {
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "NetworkPolicy",
-        "metadata": metadata(job, names.child(job.metadata.name, role), role),
-        "spec": {
-            "podSelector": {"matchLabels": labels(job, role)},
-            "policyTypes": ["Ingress"],
-            "ingress": ingress,
-        },
-    }
+    spec = {"podSelector": {"matchLabels": labels(job, role)}, "policyTypes": ["Ingress"], "ingress": ingress}
+    return job_object(job, "networking.k8s.io/v1", "NetworkPolicy", role, spec=spec)
 
 
 def _namespace_peer(name: str) -> Manifest:

@@ -134,9 +134,7 @@ def tolerate_learner_nodes(job: GVMTrainingJob, spec: Manifest) -> None:
     learner = job.spec.learner
     for_gpus = ({"key": name, "operator": "Exists", "effect": "NoSchedule"} for name in learner.resources.gpu_names)
     existing = spec.get("tolerations") or []
-    if added := [
-        toleration for toleration in (*map(dict, learner.tolerations), *for_gpus) if toleration not in existing
-    ]:
+    if added := [each for each in (*map(dict, learner.tolerations), *for_gpus) if each not in existing]:
         spec["tolerations"] = [*existing, *added]
 
 

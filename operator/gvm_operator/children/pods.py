@@ -181,7 +181,8 @@ def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manif
     if source := _code_volume(job, role):
         volumes.append({"name": "gvm-code", **source})
         mounts.append({"name": "gvm-code", "mountPath": CODE_DIR, "readOnly": True})
-    if size := _shared_memory(job, role):
+    if role in (names.LEARNER, names.ROLLOUT):  # vLLM's processes and NCCL need more than the usual 64 MiB there
+        size = getattr(job.spec, role).shared_memory
         volumes.append({"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": size}})
         mounts.append({"name": "shm", "mountPath": "/dev/shm"})
     if _keeps_weights_in_memory(job, role):
@@ -193,9 +194,3 @@ def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manif
 def _keeps_weights_in_memory(job: GVMTrainingJob, role: str) -> bool:
     sync = job.spec.weight_sync
     return role in (names.LEARNER, names.ROLLOUT) and sync.backend == "http" and sync.medium == "Memory"
-
-
-def _shared_memory(job: GVMTrainingJob, role: str) -> str | None:
-    """Size of /dev/shm, which vLLM's processes and NCCL use. The default of 64 MiB is too small."""
-    sizes = {names.LEARNER: job.spec.learner.shared_memory, names.ROLLOUT: job.spec.rollout.shared_memory}
-    return sizes.get(role)

@@ -3,15 +3,13 @@
 Kueue reads the Workload and decides when the job may run. The operator creates the pods.
 """
 
-import hashlib
-import json
 from collections.abc import Collection, Mapping, Sequence
 
 from gvm_api import names
 from gvm_api.base import Manifest
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import topology
-from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, metadata
+from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, checksum, job_object
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.children.placement import is_beside_learner, without_nodes
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL
@@ -33,21 +31,18 @@ def workload(
 ) -> Manifest:
     """The Workload without its priority, which has to be read from the cluster.
 
-    Args:
-        job: the validated job.
-        pod_sets: its pods, which are admitted together or not at all.
-        queue: name of the LocalQueue.
-        time_limit: the job's maximum execution time in seconds.
-        spent_seconds: how much of that time its earlier Workloads have used.
+    Its pod sets are admitted together or not at all. Of the job's `time_limit` in seconds, its earlier Workloads have
+    used `spent_seconds`.
     """
     spec: Manifest = {"queueName": queue, "podSets": list(pod_sets)}
-    workload_metadata = metadata(job, names.workload(job.metadata.name), "queue")
-    labels = workload_metadata["labels"]
+    name = names.workload(job.metadata.name)
+    manifest = job_object(job, "kueue.x-k8s.io/v1beta2", KUEUE_WORKLOAD, "queue", name=name, spec=spec)
+    labels = manifest["metadata"]["labels"]
     if time_limit is not None:
         spec["maximumExecutionTimeSeconds"] = max(1, time_limit - spent_seconds)
         labels[TIME_LIMIT_LABEL] = str(time_limit)
-    labels[REQUEST_LABEL] = hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
-    return {"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": KUEUE_WORKLOAD, "metadata": workload_metadata, "spec": spec}
+    labels[REQUEST_LABEL] = checksum(spec)
+    return manifest
 
 
 def with_placement(
@@ -55,11 +50,7 @@ def with_placement(
 ) -> Manifest:
     """A child with the placement that the admission chose for its pods, and no more pods than it allows.
 
-    Args:
-        child: one of the job's children.
-        status: status of the admitted Workload.
-        flavors: the ResourceFlavors that the admission refers to, by name.
-        pinned_roles: see `topology.pinned_roles`.
+    `status` is that of the admitted Workload, and `flavors` are the ResourceFlavors that it names.
     """
     if not has_pods(child):
         return child

@@ -115,20 +115,13 @@ def connect_as_user() -> Connection:
 
 
 class Cluster:
-    """Requests to one API server.
+    """Requests to one API server. Each raises ClusterError if it is not fulfilled.
 
-    Args:
-        api: the connection.
-        namespaces: namespaces to read; empty for all.
-        on_request: called after every request.
+    `namespaces` are those to list; empty for all.
     """
 
     def __init__(
-        self,
-        api: client.ApiClient,
-        *,
-        namespaces: Sequence[str] = (),
-        on_request: OnRequest | None = None,
+        self, api: client.ApiClient, *, namespaces: Sequence[str] = (), on_request: OnRequest = lambda *_: None
     ) -> None:
         self._api = api
         self._namespaces = tuple(namespaces)
@@ -236,11 +229,7 @@ class Cluster:
             raise _outage(f"watch {kind}", error) from error
 
     def events_of(self, manifest: Manifest) -> tuple[Manifest, ...]:
-        """Events about an object, in no particular order.
-
-        Raises:
-            ClusterError: the API server rejects the request.
-        """
+        """Events about an object, in no particular order."""
         metadata = manifest["metadata"]
         query = {"fieldSelector": f"involvedObject.uid={metadata['uid']}"}  # not earlier objects with this name
         page = self._request("GET", "list", "Event", _path("Event", metadata["namespace"]), query=query)
@@ -259,11 +248,7 @@ class Cluster:
         return self._request("POST", "create", kind, _path(kind, namespace), query=query, body=manifest)
 
     def patch(self, kind: str, namespace: str, name: str, change: Manifest, *, subresource: str = "") -> Manifest:
-        """Apply a JSON merge patch to an object, or to its `subresource` such as status.
-
-        Raises:
-            ClusterError: the API server rejects the request.
-        """
+        """Apply a JSON merge patch to an object, or to its `subresource` such as status."""
         resource, path = kind, _path(kind, namespace, name)
         if subresource:
             resource, path = f"{kind}/{subresource}", f"{path}/{subresource}"
@@ -283,9 +268,6 @@ class Cluster:
         """Delete an object and, in the background, everything that it owns. Does nothing if it is gone or was replaced.
 
         With `force`, a pod is removed without its node's confirmation.
-
-        Raises:
-            ClusterError: the API server rejects the request.
         """
         body: Manifest = {"propagationPolicy": "Background", **({"gracePeriodSeconds": 0} if force else {})}
         if uid:
@@ -297,11 +279,7 @@ class Cluster:
                 raise
 
     def record(self, event: Manifest) -> None:
-        """Record an Event. If it already exists, its count is increased.
-
-        Raises:
-            ClusterError: the API server rejects the request.
-        """
+        """Record an Event. If it already exists, its count is increased."""
         try:
             self.create(event)
         except ClusterError as error:
@@ -329,8 +307,7 @@ class Cluster:
         except _NO_ANSWER as error:
             raise _outage(f"{verb} {resource}", error) from error
         finally:
-            if self._on_request is not None:
-                self._on_request(verb, resource, code)
+            self._on_request(verb, resource, code)
         return _answer(code, content, verb, resource)
 
     def _send(

@@ -82,17 +82,10 @@ def service_account() -> Context | None:
 def as_invalid(files: Sequence[Path]) -> Iterator[None]:
     """Turn the many kinds of errors that the client raises for a bad kubeconfig into a ValueError."""
     unreadable = (FileNotFoundError, IsADirectoryError, PermissionError, ssl.SSLError)
+    malformed = (ValueError, TypeError, AttributeError, KeyError)
     try:
         yield
-    except (
-        config.ConfigException,
-        yaml.YAMLError,
-        *unreadable,
-        ValueError,
-        TypeError,
-        AttributeError,
-        KeyError,
-    ) as error:
+    except (config.ConfigException, yaml.YAMLError, *unreadable, *malformed) as error:
         source = f"kubeconfig {os.pathsep.join(map(str, files))}" if files else "the pod's service account"
         raise ValueError(f"{source} cannot be used: {error}") from error
 

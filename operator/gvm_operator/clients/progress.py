@@ -16,8 +16,7 @@ _REJECTED = "HTTP 401, because the operator's token key has changed; suspend and
 class ProgressReader:
     """Reads progress from allocators. One that does not respond is not an error.
 
-    Args:
-        url_pattern: URL of a job's allocator, with the placeholders {name} and {namespace}.
+    `url_pattern` is the URL of a job's allocator, with the placeholders {name} and {namespace}.
     """
 
     def __init__(self, url_pattern: str) -> None:

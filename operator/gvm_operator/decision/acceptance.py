@@ -6,8 +6,8 @@ Pure. The CRD checks most of this on admission, but the cluster may be too old f
 than the rules.
 """
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import lru_cache
 
 from gvm_api import names
@@ -17,7 +17,6 @@ from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.migrations.accepted import converted, converted_fields
-from gvm_api.migrations.continuing import successions
 from gvm_api.paths import with_value
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
@@ -26,8 +25,8 @@ from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import unknown_keys
-from gvm_operator.decision import claim_record, dropped_keys, kept_claim
-from gvm_operator.decision.observed import Manifest, Observed
+from gvm_operator.decision import claim_record, dropped_keys, kept_claim, migrations
+from gvm_operator.decision.observed import CLAIM, Manifest, Observed
 
 VALID = "the spec is valid"
 """The message of a job that is accepted. Its warnings follow, if there are any."""
@@ -69,19 +68,17 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
-            spec = started.spec.model_copy(update={"suspend": _is_suspended(manifest["spec"])})
-            started = started.model_copy(update={"spec": spec})
-        return Acceptance(job=started, reason=INVALID_SPEC, message=one_line(joined(error.errors), 1000))
+            started = with_value(started, "spec.suspend", _is_suspended(manifest["spec"]))
+        return _invalid(started, error.errors)
     wanted = model_copy.with_copies(wanted)
     if refused := unknown_keys(wanted):
         if started is not None:
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
-        message = one_line("; ".join(str(key.error) for key in refused), 1000)
-        return Acceptance(job=started, reason=INVALID_SPEC, message=message)
+        return _invalid(started, (key.error.problem for key in refused))
     if started is None and not observed.status.start_time and (dropped := _dropped_in_lists(manifest)):
-        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line(joined(dropped), 1000))
+        return _invalid(None, dropped)
     if not _may_have_a_run(observed, wanted) and (faults := refusals(proved_faults(wanted.spec))):
-        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line(joined(faults), 1000))
+        return _invalid(None, faults)
     if started is None:
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
     elif wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
@@ -94,10 +91,13 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     return refusal or _accept_with_warnings(observed, job, manifest, written=wanted)
 
 
+def _invalid(instead: GVMTrainingJob | None, problems: Iterable[SpecProblem]) -> Acceptance:
+    return Acceptance(job=instead, reason=INVALID_SPEC, message=one_line(joined(problems), 1000))
+
+
 def fields_to_convert(observed: Observed) -> tuple[str, ...]:
     """The job's `status.convertedFields`."""
-    config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
-    return converted_fields(observed.job, observed.status, has_job_file=config is not None)
+    return converted_fields(observed.job, observed.status, has_job_file=observed.job_file is not None)
 
 
 def _refusal_of_changes(observed: Observed, job: GVMTrainingJob, started: GVMTrainingJob) -> Acceptance | None:
@@ -106,9 +106,8 @@ def _refusal_of_changes(observed: Observed, job: GVMTrainingJob, started: GVMTra
     if worst is None:
         return None
     effective = job.model_copy(update={"spec": changes.with_live_changes(started.spec, job.spec)})
-    if worst.affects <= (
-        changes.WHILE_SUSPENDED if job.spec.suspend or not observed.pod_controllers else Affects.NOTHING
-    ):
+    is_at_rest = job.spec.suspend or not observed.pod_controllers
+    if worst.affects <= (changes.WHILE_SUSPENDED if is_at_rest else Affects.NOTHING):
         return _misfit(job, started, effective)
     refusal = changes.NEVER if worst.affects > changes.WHILE_SUSPENDED else changes.SUSPEND_FIRST
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
@@ -119,7 +118,7 @@ def _misfit(job: GVMTrainingJob, valid: GVMTrainingJob, instead: GVMTrainingJob 
     try:
         resolution.check_fits(job.spec, valid.spec)
     except SpecError as error:
-        return Acceptance(job=instead, reason=INVALID_SPEC, message=one_line(str(error), 1000))
+        return _invalid(instead, [error.problem])
     return None
 
 
@@ -135,7 +134,7 @@ def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainin
 
 def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults: JobDefaults) -> Acceptance:
     """Say if claims tie several pods with GPUs to one node. Those of the operator's defaults count too."""
-    if acceptance.job is None or acceptance.reason != "Accepted":
+    if acceptance.job is None:
         return acceptance
     warnings = placement.one_node_warnings(defaults.applied_to(acceptance.job), observed.access_modes)
     return with_warnings(acceptance, list(warnings))
@@ -150,11 +149,7 @@ def with_warnings(acceptance: Acceptance, warnings: Sequence[SpecProblem]) -> Ac
 
 def _may_have_a_run(observed: Observed, job: GVMTrainingJob) -> bool:
     """Whether the job has started, or has storage with which it may continue the run of an earlier job."""
-    name, storage = job.metadata.name, job.spec.storage
-    children = (
-        observed.child("ConfigMap", names.config(name)),
-        observed.child("PersistentVolumeClaim", names.run_claim(name)),
-    )
+    storage, children = job.spec.storage, (observed.job_file, observed.child(CLAIM, names.run_claim(observed.name)))
     return any((observed.status.start_time, *children, storage.existing_claim, storage.volume, storage.mirror))
 
 
@@ -174,10 +169,7 @@ def _is_suspended(spec: Manifest) -> bool:
 def _accept_with_warnings(
     observed: Observed, job: GVMTrainingJob, manifest: Manifest, *, written: GVMTrainingJob
 ) -> Acceptance:
-    warnings = [
-        replace(each, reason=f"{each.reason}, unless its learner is still of an earlier release")
-        for each in successions(manifest, job)
-    ]
+    warnings = migrations.conversion_warnings(manifest, job)
     warnings += [dropped_keys.problem(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += _kept_warnings(written, job)
     warnings += kept_claim.unapplied_settings(observed, job)
@@ -201,8 +193,7 @@ def _accepted(job: GVMTrainingJob, warnings: list[SpecProblem]) -> Acceptance:
 
 def started_job(observed: Observed) -> GVMTrainingJob | None:
     """The job as its pods read it. None before its first start."""
-    config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
-    return job_in(config) if config is not None else None
+    return job_in(observed.job_file or {})
 
 
 def job_in(config: Manifest) -> GVMTrainingJob | None:

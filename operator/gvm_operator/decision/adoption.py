@@ -4,7 +4,7 @@ from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.labels import UID_LABEL
 from gvm_operator.children.manifests import WORKLOADS
-from gvm_operator.decision.actions import Action, Adopt, Delete
+from gvm_operator.decision.actions import Action, Adopt, deletions
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, is_leaving, role_of
 
 
@@ -65,10 +65,7 @@ def duplicates(observed: Observed, *, may_delete_pods: bool) -> list[Action]:
         for pod in (observed.pods if may_delete_pods else ())
         if role_of(pod) == names.LEARNER and is_active(pod) and _is_orphan(pod) and observed.is_inherited(pod)
     ]
-    return [
-        Delete(kind=duplicate["kind"], name=duplicate["metadata"]["name"], uid=duplicate["metadata"]["uid"])
-        for duplicate in jobs + pods
-    ]
+    return deletions(jobs + pods)
 
 
 def _is_orphan(child: Manifest) -> bool:

@@ -62,7 +62,7 @@ def cycle(observed: Observed, source: str) -> Way:
 
 def waiting_for(observed: Observed) -> list[str]:
     """The jobs that have yet to copy this job's model."""
-    name = observed.job["metadata"]["name"]
+    name = observed.name
     return [other for other, job in observed.jobs.items() if name in sources_of(job) and _awaits_copies(job)]
 
 
@@ -75,7 +75,7 @@ def watched(observed: Observed) -> set[str]:
 
 def _upstream(observed: Observed, source: str) -> Iterator[Way]:
     """`source` and the jobs that it waits for, depth first. A job that is reached again is not followed again."""
-    own = observed.job["metadata"]["name"]
+    own = observed.name
     pending: list[Way] = [(own, source)]
     followed = {own}
     while pending:

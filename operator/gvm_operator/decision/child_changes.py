@@ -19,7 +19,7 @@ from gvm_operator.decision import adoption, migrations, nodes
 from gvm_operator.decision.acceptance import job_in
 from gvm_operator.decision.actions import Action, Create, Delete, Patch, makes_pods
 from gvm_operator.decision.gang import Gang, stop
-from gvm_operator.decision.observed import Manifest, Observed, role_of
+from gvm_operator.decision.observed import Manifest, Observed, role_of, state_of
 
 _POLICY = "NetworkPolicy"
 
@@ -63,19 +63,14 @@ def _secret_actions(observed: Observed, job: GVMTrainingJob, secret: Manifest) -
     is_orphaned = any(adopt.kind == "ConfigMap" for adopt in adoption.adoptions(observed))
     if is_orphaned:  # a patch would need the permission to read it
         return [Delete(kind="Secret", name=secret["metadata"]["name"]), creation]
-    return [creation] if _may_lack_secret(observed, job) else []
+    return [creation] if _may_lack_secret(observed) else []
 
 
-def _may_lack_secret(observed: Observed, job: GVMTrainingJob) -> bool:
-    name = job.metadata.name
-    if observed.child("Deployment", names.child(name, names.ALLOCATOR)) is None:
+def _may_lack_secret(observed: Observed) -> bool:
+    if observed.child("Deployment", names.child(observed.name, names.ALLOCATOR)) is None:
         return True
-    reasons = [
-        ((container.get("state") or {}).get("waiting") or {}).get("reason")
-        for pod in observed.own_pods
-        for container in (pod.get("status") or {}).get("containerStatuses") or ()
-    ]
-    return "CreateContainerConfigError" in reasons
+    containers = (each for pod in observed.own_pods for each in pod["status"].get("containerStatuses") or ())
+    return any(state_of(each, "waiting").get("reason") == "CreateContainerConfigError" for each in containers)
 
 
 def _renewal(child: Manifest, wanted: Manifest, observed: Observed, job: GVMTrainingJob, learner: Gang) -> Manifest:

@@ -26,8 +26,6 @@ COMPLETE = "Complete"
 FAILED = "Failed"
 READY, RECONCILING, STALLED = HEALTH = ("Ready", "Reconciling", "Stalled")
 
-_IMAGE_REASONS = ("ImagePullBackOff",)
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionState:
@@ -39,6 +37,21 @@ class ConditionState:
     message: str
     is_trouble: bool = False
     """Whether a False needs the user's attention, rather than being a normal stage."""
+
+
+def met(kind: str, reason: str, message: str) -> ConditionState:
+    """A condition that is True."""
+    return ConditionState(type=kind, status=True, reason=reason, message=message)
+
+
+def unmet(kind: str, reason: str, message: str) -> ConditionState:
+    """A condition that is False, as a normal stage."""
+    return ConditionState(type=kind, status=False, reason=reason, message=message)
+
+
+def troubled(kind: str, reason: str, message: str) -> ConditionState:
+    """A condition that is False, and needs the user's attention."""
+    return ConditionState(type=kind, status=False, reason=reason, message=message, is_trouble=True)
 
 
 def apply_verdicts(
@@ -53,18 +66,18 @@ def apply_verdicts(
 
 def _apply_verdict(old: Condition | None, verdict: ConditionState, now: datetime, generation: int | None) -> Condition:
     status: Literal["True", "False"] = "True" if verdict.status else "False"
-    is_same = old is not None and old.status == status
+    same = old if old is not None and old.status == status else None
     message = verdict.message
-    if is_same and old is not None and old.reason == verdict.reason and verdict.reason in _IMAGE_REASONS:
+    if same and same.reason == verdict.reason == "ImagePullBackOff":
         # The kubelet alternates between the cause and "Back-off pulling image"; the cause is kept.
-        message = max(old.message, message, key=len)
+        message = max(same.message, message, key=len)
     return Condition(
         type=verdict.type,
         status=status,
         reason=verdict.reason,
         message=message,
         observed_generation=generation,
-        last_transition_time=old.last_transition_time if is_same and old is not None else stamp(now),
+        last_transition_time=same.last_transition_time if same else stamp(now),
     )
 
 

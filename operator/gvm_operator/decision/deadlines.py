@@ -42,11 +42,7 @@ def startup(observed: Observed, learner: Gang) -> Startup | None:
         stage = _STARTING
     else:
         return recorded
-    return (
-        recorded
-        if recorded is not None and recorded.stage == stage
-        else Startup(stage=stage, since=stamp(observed.now))
-    )
+    return recorded if recorded and recorded.stage == stage else Startup(stage=stage, since=stamp(observed.now))
 
 
 def deadlines(observed: Observed, job: GVMTrainingJob, status: JobStatus, learner: Gang) -> list[Deadline]:

@@ -46,8 +46,7 @@ def _cleanup(observed: Observed, job: GVMTrainingJob) -> list[Action]:
         return deletions(stopping.jobs_to_stop(observed))
     if job.spec.run_policy.cleanup_policy == "Running":  # finished learner pods are kept for debugging
         return deletions(observed.of_kind("Deployment", "PodDisruptionBudget") + stopping.jobs_to_stop(observed))
-    job_file = observed.child("ConfigMap", names.config(job.metadata.name))
-    config = [job_file] if job_file else []  # the defaults stay, for the pods that read the volume
+    config = [observed.job_file] if observed.job_file else []  # the defaults stay, for the pods that read the volume
     # The Secret cannot be read. The ConfigMap is deleted last, and shows whether the Secret is gone.
     token = [Delete(kind="Secret", name=names.token_secret(job.metadata.name))] if config else []
     others = ("Deployment", "PodDisruptionBudget", "Job", "Service", "NetworkPolicy")

@@ -45,11 +45,8 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
             for part in textwrap.wrap(condition.message, _MAX_MESSAGE, break_on_hyphens=False):
                 yield Event(type="Warning", reason="SpecWarning", message=part)
     if after.restarts > before.restarts:
-        yield Event(
-            type="Normal",
-            reason="GangRestarted",
-            message=f"restart {after.restarts} of the learner, from its last checkpoint",
-        )
+        message = f"restart {after.restarts} of the learner, from its last checkpoint"
+        yield Event(type="Normal", reason="GangRestarted", message=message)
 
 
 def _has_warnings(condition: Condition) -> bool:
@@ -73,18 +70,13 @@ def manifest(event: Event, job: Manifest, now: datetime) -> dict[str, Any]:
     """The Kubernetes Event. Repeated events get the same name, and are counted instead."""
     metadata = job["metadata"]
     content = f"{metadata['uid']} {event.type} {event.reason} {event.message}"
+    identity = {key: metadata[key] for key in ("name", "namespace", "uid")}
     digest = hashlib.sha256(content.encode()).hexdigest()[:16]
     return {
         "apiVersion": "v1",
         "kind": "Event",
         "metadata": {"name": f"{metadata['name']}.{digest}", "namespace": metadata["namespace"]},
-        "involvedObject": {
-            "apiVersion": job["apiVersion"],
-            "kind": job["kind"],
-            "name": metadata["name"],
-            "namespace": metadata["namespace"],
-            "uid": metadata["uid"],
-        },
+        "involvedObject": {"apiVersion": job["apiVersion"], "kind": job["kind"], **identity},
         "type": event.type,
         "reason": event.reason,
         "message": event.message[:_MAX_MESSAGE],

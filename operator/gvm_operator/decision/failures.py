@@ -3,7 +3,7 @@
 The status records a failure as soon as it is seen, because pods and Jobs may be deleted before the next attempt starts.
 """
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -28,12 +28,14 @@ from gvm_operator.decision.observed import (
     was_rejected,
 )
 from gvm_operator.decision.reasons import (
+    FATAL,
     NODE_NOT_READY,
     REMOVED,
     SERVERS_CRASHING,
     SILENT,
     Trouble,
     failure,
+    fatal_trouble,
     removal,
     termination_message,
     trouble,
@@ -43,8 +45,6 @@ from gvm_operator.decision.reasons import (
 _DELETED, _VANISHED = "Deleted", "Vanished"
 DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED, SERVERS_CRASHING)
 """Reasons for which a learner that ran has ended through no fault of its own."""
-FATAL = {prefix.partition(":")[0]: prefix for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE)}
-"""Reasons for which a restart cannot help, and how the learner's final message starts then."""
 _MAX_FAILED_NODES = 16
 
 
@@ -64,23 +64,14 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
     is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt) or servers_lost_nodes
     # A node is only declared lost after its peers have failed. Other causes get vaguer once pods are gone.
     is_better = cause.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None
-    is_settled = (
-        recorded is not None and (recorded.disruption or recorded.reason == SILENT) and cause.reason not in FATAL
-    )
+    is_settled = recorded and (recorded.disruption or recorded.reason == SILENT) and cause.reason not in FATAL
     if recorded is not None and (is_settled or not is_better):
         return recorded
     time = recorded.time if recorded is not None else stamp(observed.now)
     # Whether the node is to blame depends on the servers, which may have recovered or failed since.
     if recorded is not None and recorded.reason == cause.reason and not (recorded.node and cause.node):
         cause = replace(cause, node=recorded.node)
-    return LearnerFailure(
-        attempt=attempt,
-        time=time,
-        reason=cause.reason,
-        message=cause.message,
-        node=cause.node,
-        disruption=is_disruption,
-    )
+    return LearnerFailure(attempt=attempt, time=time, disruption=is_disruption, **asdict(cause))
 
 
 def job_failure(observed: Observed, attempt: int) -> Manifest | None:
@@ -96,12 +87,9 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
     condition = job_failure(observed, attempt)
     if condition is None and not any((end_of(pod, names.LEARNER) or {}).get("exitCode") for pod in staying):
         return removal(pods) or unreachable_node_trouble(pods)
-    for reason, prefix in FATAL.items():
-        if (message := termination_message(pods, prefix)) is not None:
-            return Trouble(reason=reason, message=message)
     lost = unreachable_node_trouble([*pods, *nodes.lost_pods(observed, names.ALLOCATOR)])
     # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
-    if cause := removal(pods) or lost:
+    if cause := fatal_trouble(pods) or removal(pods) or lost:
         return cause
     if cause := failure(staying):
         return replace(cause, node="") if _lacked_servers(observed, cause, staying) else cause
@@ -159,10 +147,7 @@ def with_silence(observed: Observed, job: GVMTrainingJob) -> Observed:
     if silent is None or due is None or due > observed.now or failure_of(observed, attempt) is not None:
         return observed
     message = f"the learner {silent[1].message} (runPolicy.restartAfterSilenceSeconds)"
-    failed = LearnerFailure(
-        attempt=attempt, time=stamp(observed.now), reason=SILENT, message=message, node=silent[1].node
-    )
-    return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
+    return _with_failure(observed, replace(silent[1], message=message), is_disruption=False)
 
 
 def with_vanished_learner(observed: Observed, job: GVMTrainingJob) -> Observed:
@@ -179,14 +164,8 @@ def with_vanished_learner(observed: Observed, job: GVMTrainingJob) -> Observed:
         "the learner ended while no operator was there, and Kubernetes has removed its pods; their logs are in "
         f"{volume_name(job)}: {job.metadata.name}/logs"
     )
-    failed = LearnerFailure(
-        attempt=attempt,
-        time=stamp(observed.now),
-        reason=_VANISHED,
-        message=message,
-        disruption=progress is None or bool(observed.progress_error),
-    )
-    return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
+    is_unknown = progress is None or bool(observed.progress_error)
+    return _with_failure(observed, Trouble(reason=_VANISHED, message=message), is_disruption=is_unknown)
 
 
 def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
@@ -200,31 +179,23 @@ def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
     if is_training or can_move_alone or len(status.failed_nodes) >= _MAX_FAILED_NODES:
         return observed
     learners = filter(is_active, observed.pods_of(names.LEARNER, attempt=attempt))
-    faulty = {*map(node_of, learners)}.intersection(nodes.nodes_of_crashing_servers(observed)).difference(
-        status.failed_nodes
-    )
+    faulty = ({*map(node_of, learners)} & {*nodes.nodes_of_crashing_servers(observed)}) - {*status.failed_nodes}
     crash = trouble([pod for pod in observed.pods_of(names.ROLLOUT) if node_of(pod) in faulty and is_active(pod)])
     if crash is None or failure_of(observed, attempt) is not None:
         return observed
-    failed = LearnerFailure(
-        attempt=attempt,
-        time=stamp(observed.now),
-        reason=SERVERS_CRASHING,
-        message=crash.message,
-        node=min(faulty),
-        disruption=True,
-    )
-    return replace(observed, status=status.model_copy(update={"last_failure": failed}))
+    return _with_failure(observed, replace(crash, reason=SERVERS_CRASHING, node=min(faulty)), is_disruption=True)
+
+
+def _with_failure(observed: Observed, cause: Trouble, *, is_disruption: bool) -> Observed:
+    time = stamp(observed.now)
+    failed = LearnerFailure(attempt=observed.attempt, time=time, disruption=is_disruption, **asdict(cause))
+    return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
 
 
 def history(observed: Observed, attempt: int) -> dict[str, Any]:
     """The fields of the status that describe the attempts up to this one."""
     status = observed.status
-    ended = [
-        attempt_failure
-        for number in range(status.restarts, attempt)
-        if (attempt_failure := failure_of(observed, number))
-    ]
+    ended = [failed for number in range(status.restarts, attempt) if (failed := failure_of(observed, number))]
     earlier = [failed for failed in (status.last_failure, *ended) if failed is not None and failed.attempt < attempt]
     crashing = nodes.nodes_of_crashing_servers(observed)[:_MAX_FAILED_NODES]  # more would keep displacing each other
     server_nodes = [node for node in crashing if node not in status.failed_nodes]

@@ -13,7 +13,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
 from gvm_operator.children.placement import followers
 from gvm_operator.decision import nodes
-from gvm_operator.decision.failures import DISRUPTIONS, FATAL, failure_of, history, job_failure
+from gvm_operator.decision.failures import DISRUPTIONS, failure_of, history, job_failure
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -27,7 +27,7 @@ from gvm_operator.decision.observed import (
     role_of,
     time_of,
 )
-from gvm_operator.decision.reasons import RESTARTS, SERVERS_CRASHING, SILENT, stopping_message
+from gvm_operator.decision.reasons import FATAL, RESTARTS, SERVERS_CRASHING, SILENT, stopping_message
 
 _BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 10.0, 300.0
 

@@ -51,4 +51,4 @@ def _is_open_to_changes(observed: Observed) -> bool:
 
 
 def _record(observed: Observed) -> Manifest | None:
-    return observed.child("ConfigMap", names.defaults(observed.job["metadata"]["name"]))
+    return observed.child("ConfigMap", names.defaults(observed.name))

@@ -8,12 +8,11 @@ from gvm_api.finding import with_warning
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import NO_GOOD_MODEL, TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
-from gvm_operator.children.placement import followers
 from gvm_operator.children.site import Images
 from gvm_operator.decision import claims, conditions, dead_ends, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
-from gvm_operator.decision.conditions import ConditionState
+from gvm_operator.decision.conditions import ConditionState, met, unmet
 from gvm_operator.decision.deadlines import startup
 from gvm_operator.decision.failures import history
 from gvm_operator.decision.gang import Gang
@@ -26,13 +25,12 @@ from gvm_operator.decision.observed import (
     is_ready,
     phase_of,
     role_of,
-    saved_report,
+    saved_report_in,
     stamp,
+    stop_message,
     volume_name,
 )
-from gvm_operator.decision.reasons import (
-    stopping_message,
-)
+from gvm_operator.decision.reasons import stopping_message
 from gvm_operator.decision.verdicts import (
     FINISHED,
     accepted_verdict,
@@ -54,8 +52,7 @@ def refused_status(observed: Observed, acceptance: Acceptance) -> JobStatus:
     verdicts = [accepted_verdict(acceptance), *(not_running_verdicts("Suspended") if has_stopped else ())]
     suspended = conditions.find(observed.status.conditions, conditions.SUSPENDED)
     if suspended is not None and suspended.reason == "Queued":
-        message = "the job has left its queue"
-        verdicts.append(ConditionState(type=conditions.SUSPENDED, status=True, reason="Suspended", message=message))
+        verdicts.append(met(conditions.SUSPENDED, "Suspended", "the job has left its queue"))
     counts = _counts(observed, _none_desired(observed)) if has_stopped else {}
     return _update_status(
         observed, verdicts, phase="Pending", message=acceptance.message, lost_fields=acceptance.lost_fields, **counts
@@ -71,13 +68,7 @@ def live_status(observed: Observed, acceptance: Acceptance, learner: Gang) -> Jo
     verdicts = [
         accepted_verdict(acceptance),
         unreachable_verdict(observed, learner) or rollout_verdict(observed, job, roles[names.ROLLOUT]),
-        ready_verdict(
-            observed,
-            conditions.ALLOCATOR_READY,
-            names.ALLOCATOR,
-            roles[names.ALLOCATOR],
-            follows_learner=names.ALLOCATOR in followers(job, observed.access_modes),
-        ),
+        ready_verdict(observed, job, conditions.ALLOCATOR_READY, roles[names.ALLOCATOR]),
         running,
         *created_verdicts(observed),
         *resumed_verdicts(status),
@@ -173,8 +164,7 @@ def _after_stop(observed: Observed) -> JobStatus:
     if (gone := observed.stopped_learner) is not None and not observed.is_inherited(gone):
         pods.append(gone)
     for pod in pods:
-        saved = saved_report(pod)
-        if saved is not None:
+        if saved := saved_report_in(stop_message(pod)):
             return reports.with_saved_figures(observed.status, saved)
     return observed.status
 
@@ -186,9 +176,7 @@ def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:
     progress = (reports.final_figures if is_complete else reports.figures)(status, report)
     reason = NO_GOOD_MODEL if is_complete and progress.has_no_good_model else reason
     has_succeeded = reason == "Complete"
-    end = ConditionState(
-        type=conditions.COMPLETE if has_succeeded else conditions.FAILED, status=True, reason=reason, message=message
-    )
+    end = met(conditions.COMPLETE if has_succeeded else conditions.FAILED, reason, message)
     last = reports.verdicts(status, report) if is_complete else []
     if is_complete and conditions.find(status.conditions, conditions.MIRRORED):  # it only succeeds after that
         last.append(reports.part(conditions.MIRRORED, ""))
@@ -242,7 +230,7 @@ def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refu
         return status
     dead_end = dead_ends.find_refusal(refusals, status.conditions)
     message = (dead_end or refusals[0]).message
-    verdict = ConditionState(type=conditions.CREATED, status=False, reason=dead_ends.REFUSED, message=message)
+    verdict = unmet(conditions.CREATED, dead_ends.REFUSED, message)
     previous = conditions.find(observed.status.conditions, conditions.CREATED)
     kept = [
         previous if previous and condition.type == conditions.CREATED else condition for condition in status.conditions

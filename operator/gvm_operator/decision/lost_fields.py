@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any
 
-from gvm_api import names, yaml_format
+from gvm_api import yaml_format
 from gvm_api.limits import MAX_JOB_VALUES
 from gvm_api.load import one_line
 from gvm_operator.children.site import JOB_FILE_NAME
@@ -21,8 +21,7 @@ def refusal(observed: Observed) -> Acceptance | None:
     """Why a job may not run, if it has lost settings."""
     spec = observed.job["spec"]
     managed, lost = _managed_specs(observed.job), hidden_in(observed.job)
-    config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
-    if config is not None:
+    if config := observed.job_file:
         lost |= _unknown_in_job_file((config.get("data") or {}).get(JOB_FILE_NAME, ""))
     # After the next upgrade the fields are known again, but a write in between has removed them for good.
     lost |= {path for path in observed.status.lost_fields if any(_has(fields, path) for fields in managed)}

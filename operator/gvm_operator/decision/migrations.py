@@ -1,7 +1,14 @@
-"""Changes to the objects of a running job that cannot wait until its learner restarts. Pure."""
+"""What the jobs and objects of earlier releases need, so that an upgrade does not disturb them. Pure."""
+
+from dataclasses import replace
 
 from gvm_api import env
-from gvm_operator.decision.observed import Manifest
+from gvm_api.errors import SpecProblem
+from gvm_api.migrations.continuing import successions
+from gvm_api.migrations.retired import found_at
+from gvm_api.spec import GVMTrainingJob
+from gvm_operator.decision.dropped_keys import last_applied
+from gvm_operator.decision.observed import Manifest, Observed
 
 _GUARDED_PATH = "/weight_info"
 _ASK_WITH_TOKEN = f"""\
@@ -10,6 +17,24 @@ server = http.client.HTTPConnection("{env.LOOPBACK}", int(os.environ["{env.PORT}
 server.request("GET", "{_GUARDED_PATH}", headers={{"Authorization": "Bearer " + os.environ["{env.ALLOCATOR_TOKEN}"]}})
 sys.exit(server.getresponse().status != 200)
 """
+
+
+def conversion_warnings(manifest: Manifest, job: GVMTrainingJob) -> list[SpecProblem]:
+    """The `successions` of a job in a cluster, whose running learner an upgrade does not replace."""
+    unless = "unless its learner is still of an earlier release"
+    return [replace(each, reason=f"{each.reason}, {unless}") for each in successions(manifest, job)]
+
+
+def is_deletion_filled_in(observed: Observed) -> bool:
+    """Whether the job's claimRetentionPolicy Delete may not be its author's: the API server added it up to 0.12.0.
+
+    That shows in a status without `claimRetention`, or in an applied file that lacks the value.
+    """
+    if observed.status.claim_retention is not None:
+        return observed.status.claim_retention == "RetainedByUpgrade"
+    applied = last_applied(observed.job)
+    was_added = bool(applied) and found_at(applied, "spec.storage.claimRetentionPolicy") != "Delete"
+    return bool(observed.status.conditions) or was_added
 
 
 def probe_change(child: Manifest) -> Manifest:

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_operator.children.placement import UNKNOWN, AccessModes, followers, other_nodes_than
+from gvm_operator.children.placement import AccessModes, followers, other_nodes_than
 from gvm_operator.children.queue_labels import queue_of
 from gvm_operator.children.workload import has_pods
 from gvm_operator.decision import conditions
@@ -16,6 +16,7 @@ from gvm_operator.decision.observed import (
     NODE_LOST,
     Manifest,
     Observed,
+    any_condition,
     condition_of,
     end_of,
     is_active,
@@ -25,6 +26,7 @@ from gvm_operator.decision.observed import (
     is_ready,
     node_of,
     role_of,
+    state_of,
     time_of,
     with_condition,
 )
@@ -49,10 +51,7 @@ def with_node_state(pod: Manifest, node_conditions: Sequence[Manifest]) -> Manif
 
 
 def _unready_since(pod: Manifest) -> datetime | None:
-    ready: Manifest = next(
-        (condition for condition in pod["status"].get("conditions") or () if condition["type"] == "Ready"), {}
-    )
-    return time_of((condition_of(pod, NODE_LOST) or ready).get("lastTransitionTime"))
+    return time_of((condition_of(pod, NODE_LOST) or any_condition(pod, "Ready")).get("lastTransitionTime"))
 
 
 def _lost_since(pod: Manifest) -> datetime | None:
@@ -142,8 +141,7 @@ def lacks_nodes_in_queue(observed: Observed) -> bool:
 def _last_crash(pod: Manifest) -> Manifest | None:
     """How a server last ended, if it keeps crashing. OOM kills are ignored: the limit is the same on any node."""
     for container in pod["status"].get("containerStatuses") or ():
-        waiting = (container.get("state") or {}).get("waiting") or {}
-        end = (container.get("lastState") or {}).get("terminated") or {}
+        waiting, end = state_of(container, "waiting"), state_of(container, "terminated", last=True)
         if waiting.get("reason") == "CrashLoopBackOff" and container.get("restartCount", 0) >= _NUM_CRASHES:
             return end if is_active(pod) and end.get("reason") != "OOMKilled" else None
     return None
@@ -156,7 +154,7 @@ def _was_ready(pod: Manifest) -> bool:
 
 
 def avoid_failed_nodes(
-    children: Sequence[Manifest], job: GVMTrainingJob, status: JobStatus, modes: AccessModes = UNKNOWN
+    children: Sequence[Manifest], job: GVMTrainingJob, status: JobStatus, modes: AccessModes
 ) -> list[Manifest]:
     """The children, with learner and servers set to avoid the failed nodes, above all the most recent one.
 

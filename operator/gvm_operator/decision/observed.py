@@ -56,6 +56,16 @@ class Observed:
     missing_claims: tuple[str, ...] = ()
     """The referenced claims that do not exist. Without their access modes, the job's pods cannot be placed."""
 
+    @property
+    def name(self) -> str:
+        """The job's name."""
+        return str(self.job["metadata"]["name"])
+
+    @property
+    def job_file(self) -> Manifest | None:
+        """The ConfigMap from which the job's pods read it."""
+        return self.child("ConfigMap", names.config(self.name))
+
     def child(self, kind: str, name: str) -> Manifest | None:
         """An object by kind and name, or None."""
         return next((c for c in self.children if c["kind"] == kind and c["metadata"]["name"] == name), None)
@@ -173,13 +183,8 @@ def _last_report(pod: Manifest) -> Progress | None:
     return _progress_in(message.removeprefix(env.SUCCEEDED))
 
 
-def saved_report(pod: Manifest) -> Progress | None:
-    """The figures of the checkpoint that a stopped learner has left. None for any other pod."""
-    return saved_report_in(stop_message(pod))
-
-
 def saved_report_in(message: str) -> Progress | None:
-    """The same figures, from a learner's termination message."""
+    """The figures of the checkpoint that a stopped learner has left, from its termination message."""
     return _progress_in(message.partition(env.SAVED_PROGRESS)[2])
 
 
@@ -229,10 +234,15 @@ def attempt_of(child: Manifest) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-def condition_of(child: Manifest, kind: str) -> Manifest | None:
-    """A condition of a Kubernetes object, if its status is True."""
+def any_condition(child: Manifest, kind: str) -> Manifest:
+    """A condition of a Kubernetes object, whatever its status. Empty if there is none."""
     conditions: Iterable[Manifest] = (child.get("status") or {}).get("conditions") or ()
-    return next((c for c in conditions if c["type"] == kind and c["status"] == "True"), None)
+    return next((condition for condition in conditions if condition["type"] == kind), {})
+
+
+def condition_of(child: Manifest, kind: str) -> Manifest | None:
+    """That condition, if its status is True."""
+    return condition if (condition := any_condition(child, kind)).get("status") == "True" else None
 
 
 def with_condition(pod: Manifest, condition: Manifest) -> Manifest:
@@ -286,6 +296,11 @@ def was_rejected(pod: Manifest) -> bool:
         return False
     states = [container.get("state") or {} for container in pod["status"].get("initContainerStatuses") or ()]
     return not any("running" in state or "terminated" in state for state in (*states, *_states(pod).values()))
+
+
+def state_of(container: Manifest, kind: str, *, last: bool = False) -> Manifest:
+    """The details of a container that is waiting or terminated, or that was so in its `last` run. Otherwise empty."""
+    return (container.get("lastState" if last else "state") or {}).get(kind) or {}
 
 
 def _states(pod: Manifest) -> dict[str, Manifest]:

@@ -11,7 +11,16 @@ from gvm_api.base import Manifest
 from gvm_api.load import one_line
 from gvm_host import gpus
 from gvm_host.root_cause import last_line, root_cause
-from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
+from gvm_operator.decision.observed import (
+    any_condition,
+    condition_of,
+    is_active,
+    is_out_of_reach,
+    node_of,
+    phase_of,
+    state_of,
+    time_of,
+)
 
 _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |not found$).*")
 """What the scheduler adds to every reason."""
@@ -27,6 +36,8 @@ NODE_NOT_READY = "NodeNotReady"
 SILENT = "Silent"
 SERVERS_CRASHING = "ServersCrashing"
 """Reason for a learner that the operator restarts, because its servers can only leave a faulty node with it."""
+FATAL = {prefix.partition(":")[0]: prefix for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE)}
+"""Reasons for which a restart cannot help, and how the learner's final message starts then."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -62,10 +73,8 @@ def unusable_image(servers: Sequence[Manifest]) -> Trouble | None:
         if (problem := _pod_trouble(pod)) is not None and problem.reason == "InvalidImageName":
             return problem
         for container in _containers(pod):
-            end = (container.get("state") or {}).get("terminated") or (container.get("lastState") or {}).get(
-                "terminated"
-            )
-            if end and container["name"] == "vllm" and end.get("exitCode") == gpus.CpuBuildError.exit_code:
+            end = state_of(container, "terminated") or state_of(container, "terminated", last=True)
+            if container["name"] == "vllm" and end.get("exitCode") == gpus.CpuBuildError.exit_code:
                 return _termination_trouble(pod, end)
     return None
 
@@ -74,9 +83,8 @@ def creation_trouble(deployments: Sequence[Manifest]) -> Trouble | None:
     """Why a Deployment cannot create its pods, e.g. because a quota is exhausted."""
     for deployment in deployments:
         if condition := condition_of(deployment, "ReplicaFailure"):
-            message = _line(
-                deployment["metadata"]["name"], condition.get("message") or "pods cannot be created", "deployment"
-            )
+            cause = condition.get("message") or "pods cannot be created"
+            message = _line(deployment["metadata"]["name"], cause, "deployment")
             return Trouble(reason=condition.get("reason") or "FailedCreate", message=message)
     return None
 
@@ -158,18 +166,26 @@ def termination_message(pods: Sequence[Manifest], prefix: str) -> str | None:
     return next((message.removeprefix(prefix) for message in messages if message.startswith(prefix)), None)
 
 
+def fatal_trouble(pods: Sequence[Manifest]) -> Trouble | None:
+    """The failure of a learner that says itself that a restart cannot help."""
+    for reason, prefix in FATAL.items():
+        if (message := termination_message(pods, prefix)) is not None:
+            return Trouble(reason=reason, message=message)
+    return None
+
+
 def _pod_trouble(pod: Manifest) -> Trouble | None:
     if lost := unreachable_node_trouble([pod]):  # the rest of its status is out of date
         return lost
     name, status = _name_and_node(pod), pod.get("status") or {}
     for container in _containers(pod):
-        state = container.get("state") or {}
-        if waiting := state.get("waiting"):
-            if (problem := _waiting_trouble(name, container, waiting)) is not None:
-                return problem
-        elif (end := state.get("terminated")) and end.get("exitCode"):
+        end, last = state_of(container, "terminated"), state_of(container, "terminated", last=True)
+        if problem := _waiting_trouble(name, container):
+            return problem
+        if end.get("exitCode"):
             return _termination_trouble(pod, end)
-        elif container.get("started") is False and (last := _last_failure(container)):  # it is loading again
+        is_loading = container.get("started") is False and "running" in (container.get("state") or {})
+        if is_loading and last.get("exitCode"):
             return Trouble(reason="Restarting", message=f"pod {name}: starts again after {_end(last)}")
     if phase_of(pod) == "Failed":
         message = _line(name, status.get("message") or "failed")
@@ -181,27 +197,21 @@ def _name_and_node(pod: Manifest) -> str:
     return str(pod["metadata"]["name"]) + (f" on node {node}" if (node := node_of(pod)) else "")
 
 
-def _last_failure(container: Manifest) -> Manifest | None:
-    last: Manifest = (container.get("lastState") or {}).get("terminated") or {}
-    return last if last.get("exitCode") and "running" in (container.get("state") or {}) else None
-
-
-def _waiting_trouble(name: str, container: Manifest, waiting: Manifest) -> Trouble | None:
-    reason = waiting.get("reason") or "Waiting"
-    if reason in _TRANSIENT_REASONS:
+def _waiting_trouble(name: str, container: Manifest) -> Trouble | None:
+    if not (waiting := state_of(container, "waiting")) or _is_being_prepared(container):
         return None
-    last = (container.get("lastState") or {}).get("terminated")
-    if reason == "CrashLoopBackOff" and last:
+    reason = waiting.get("reason") or "Waiting"
+    if reason == "CrashLoopBackOff" and (last := state_of(container, "terminated", last=True)):
         return Trouble(reason=reason, message=f"pod {name}: {_end(last)}")
+    message = waiting.get("message") or reason
     if reason in ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"):
-        message = f'image "{container.get("image", "")}" cannot be pulled: {waiting.get("message") or reason}'
-        return Trouble(reason=_REASON_ALIASES.get(reason, reason), message=_line(name, message))
-    return Trouble(reason=_REASON_ALIASES.get(reason, reason), message=_line(name, waiting.get("message") or reason))
+        message = f'image "{container.get("image", "")}" cannot be pulled: {message}'
+    return Trouble(reason=_REASON_ALIASES.get(reason, reason), message=_line(name, message))
 
 
 def scheduling_trouble(pod: Manifest) -> Trouble | None:
     """Why the scheduler has found no node for a pod."""
-    if (refusal := _scheduler_refusal(pod)) is None:
+    if not (refusal := _scheduler_refusal(pod)):
         return None
     reason = refusal.get("reason") or "Unschedulable"
     message = f"pod {pod['metadata']['name']}: {scheduler_message(pod) or reason}"
@@ -210,15 +220,12 @@ def scheduling_trouble(pod: Manifest) -> Trouble | None:
 
 def scheduler_message(pod: Manifest) -> str:
     """The scheduler's own words for a pod without a node. Empty for other pods."""
-    return _ABOUT_PREEMPTION.sub("", (_scheduler_refusal(pod) or {}).get("message") or "")
+    return _ABOUT_PREEMPTION.sub("", _scheduler_refusal(pod).get("message") or "")
 
 
-def _scheduler_refusal(pod: Manifest) -> Manifest | None:
-    """A pending pod's condition PodScheduled=False, if it has one. `condition_of` only finds those that are True."""
-    if condition_of(pod, "PodScheduled") is not None or phase_of(pod) != "Pending":
-        return None
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return next((c for c in conditions if c["type"] == "PodScheduled" and c["status"] == "False"), None)
+def _scheduler_refusal(pod: Manifest) -> Manifest:
+    condition = any_condition(pod, "PodScheduled")
+    return condition if condition.get("status") == "False" and phase_of(pod) == "Pending" else {}
 
 
 def _termination_trouble(pod: Manifest, end: Manifest) -> Trouble:
@@ -237,11 +244,8 @@ def _end(end: Manifest) -> str:
     return f"{reason}, exit code {code}" + (f": {words}" if words else "")
 
 
-def _failed_containers(pod: Manifest) -> Iterator[Manifest]:
-    for container in _containers(pod):
-        end = (container.get("state") or {}).get("terminated")
-        if end and end.get("exitCode"):
-            yield end
+def _failed_containers(pod: Manifest) -> list[Manifest]:
+    return [end for container in _containers(pod) if (end := state_of(container, "terminated")).get("exitCode")]
 
 
 def _containers(pod: Manifest) -> Iterator[Manifest]:
@@ -251,7 +255,7 @@ def _containers(pod: Manifest) -> Iterator[Manifest]:
 
 
 def _is_being_prepared(container: Manifest) -> bool:
-    return ((container.get("state") or {}).get("waiting") or {}).get("reason") in _TRANSIENT_REASONS
+    return state_of(container, "waiting").get("reason") in _TRANSIENT_REASONS
 
 
 def _line(name: str, message: str, kind: str = "pod") -> str:

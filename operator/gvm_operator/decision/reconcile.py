@@ -46,13 +46,7 @@ _RECHECK = timedelta(minutes=1)
 
 
 def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileResult:
-    """Decide what to do about one job.
-
-    Args:
-        observed: the job, its children and pods, and the time.
-        operator: images, network and queues.
-        token: bearer token between the job's pods.
-    """
+    """Decide what to do about one job. `token` is the bearer token between its pods."""
     defaults = job_defaults.in_effect(observed, operator.job_defaults, are_valid=not operator.job_defaults_problem)
     operator = replace(operator, job_defaults=defaults)
     acceptance = with_placement_warnings(observed, accept(observed, defaults.access_modes), defaults)
@@ -86,8 +80,7 @@ def _decide(
         return _while_deleted(observed, acceptance), None
     if observed.status.phase in TERMINAL:
         return ending.after_the_end(observed, acceptance.job), None
-    refusal = _refusal(observed, acceptance, operator)
-    if refusal is not None:
+    if refusal := _refusal(observed, acceptance, operator):
         return stopping.refuse(observed, refusal), None
     acceptance, request = entry.enter(observed, acceptance, operator)
     if acceptance.job is None:

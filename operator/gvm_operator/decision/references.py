@@ -22,7 +22,7 @@ def with_referenced(observed: Observed, objects: Mapping[Reference, Manifest | N
     shared = {reference: manifest for reference, manifest in objects.items() if manifest is not None}
     missing = {name for kind, name in objects.keys() - shared.keys() if kind == CLAIM}
     if not (observed.job["spec"].get("storage") or {}).get("existingClaim"):
-        missing.discard(names.run_claim(observed.job["metadata"]["name"]))  # the operator creates it
+        missing.discard(names.run_claim(observed.name))  # the operator creates it
     return replace(observed, shared=shared, missing_claims=tuple(sorted(missing)))
 
 

@@ -9,7 +9,7 @@ from gvm_api.progress import Progress
 from gvm_api.status import COLLAPSED, JobProgress, JobStatus
 from gvm_api.wording import counted, percent
 from gvm_operator.decision import conditions
-from gvm_operator.decision.conditions import ConditionState
+from gvm_operator.decision.conditions import ConditionState, met, troubled, unmet
 from gvm_runs.verdicts.early_stop import good_model_text
 
 _MANY_UNJUDGED = 0.05
@@ -125,18 +125,16 @@ def learning_verdicts(status: JobStatus, report: Progress) -> list[ConditionStat
     kind = conditions.LEARNING
     if report.findings:
         message = "\n".join(one_line(finding.public_text, _LONGEST) for finding in report.findings)
-        return [ConditionState(type=kind, status=False, reason=report.findings[0].reason, message=message)]
+        return [unmet(kind, report.findings[0].reason, message)]
     if report.phase == "Starting" or conditions.find(status.conditions, kind) is None:  # it has no records yet
         return []
-    return [ConditionState(type=kind, status=True, reason=NO_FINDINGS, message="the earlier findings no longer hold")]
+    return [met(kind, NO_FINDINGS, "the earlier findings no longer hold")]
 
 
 def part(kind: str, trouble: str) -> ConditionState:
     """The condition of a part of the learner, which works if `trouble` is empty."""
     bad, good, message = _PARTS[kind]
-    if trouble:
-        return ConditionState(type=kind, status=False, reason=bad, message=one_line(trouble, _LONGEST), is_trouble=True)
-    return ConditionState(type=kind, status=True, reason=good, message=message)
+    return troubled(kind, bad, one_line(trouble, _LONGEST)) if trouble else met(kind, good, message)
 
 
 def _judging_verdict(status: JobStatus, report: Progress) -> ConditionState | None:
@@ -148,19 +146,13 @@ def _judging_verdict(status: JobStatus, report: Progress) -> ConditionState | No
     message = f"{percent(fraction)} of the samples of iteration {report.iteration} could not be judged"
     message += f": {one_line(report.unjudged_message, _LONGEST)}" if report.unjudged_message else ""
     if fraction < _MANY_UNJUDGED:
-        return ConditionState(type=kind, status=True, reason="Judging", message=message)
-    return ConditionState(type=kind, status=False, reason="NoVerdicts", message=message, is_trouble=True)
+        return met(kind, "Judging", message)
+    return troubled(kind, "NoVerdicts", message)
 
 
 def _warning_verdicts(report: Progress) -> list[ConditionState]:
     """The learner's message as a warning condition. While the learner starts, LearnerRunning shows it instead."""
-    if (
-        report.phase == "Starting"
-        or report.message in ("", *report.troubles.values())
-        or (report.has_stopped_early and report.step)
-    ):
+    is_shown_elsewhere = report.message in report.troubles.values() or (report.has_stopped_early and report.step)
+    if report.phase == "Starting" or not report.message or is_shown_elsewhere:
         return []
-    message = one_line(report.message, _LONGEST)
-    return [
-        ConditionState(type=conditions.LEARNER_WARNING, status=True, reason=conditions.LEARNER_WARNING, message=message)
-    ]
+    return [met(conditions.LEARNER_WARNING, conditions.LEARNER_WARNING, one_line(report.message, _LONGEST))]

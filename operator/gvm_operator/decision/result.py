@@ -28,5 +28,4 @@ class ReconcileResult:
 
 def earliest(*moments: datetime | None) -> datetime | None:
     """The first of the moments that are known."""
-    known_moments = [moment for moment in moments if moment is not None]
-    return min(known_moments) if known_moments else None
+    return min(filter(None, moments), default=None)

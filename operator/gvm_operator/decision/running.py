@@ -64,8 +64,7 @@ def decide(
     if wrong_image := unusable_image(observed.pods_of(names.ROLLOUT)):  # all pods would hold GPUs for nothing
         return ending.end(observed, job, "InvalidInput", wrong_image.message)
     site = operator.site(job, observed, learner.attempt)
-    copying = _copy_models(observed, acceptance, operator.job_defaults.applied_to(job), site, operator)
-    if copying is not None:
+    if copying := _copy_models(observed, acceptance, operator.job_defaults.applied_to(job), site, operator):
         return copying
     if request is not None and not is_admitted:
         return _wait_in_queue(observed, acceptance, request)

@@ -30,7 +30,7 @@ from gvm_operator.decision.observed import (
     role_of,
     volume_name,
 )
-from gvm_operator.decision.reasons import failure, termination_message, trouble
+from gvm_operator.decision.reasons import failure, fatal_trouble, termination_message, trouble
 
 WAITING, COPYING = "WaitingForJob", "Copying"
 """The reasons that are normal stages."""
@@ -75,8 +75,7 @@ def next_step(observed: Observed, job: GVMTrainingJob, site: Site) -> Step | Non
     current = [pod for pod in pods if pod["metadata"]["labels"].get(MODELS_LABEL) == model_copy.models_label(job)]
     if existing is None or not _has_volume(observed, job):
         current = []
-    success = _success(job, current)
-    if success is not None:
+    if success := _success(job, current):
         return success
     if any(is_running(pod) and not is_leaving(pod) for pod in current) and not _is_over(existing, current):
         return Step(verdict=_progress(observed, job, current))
@@ -155,8 +154,7 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Condi
             other, fault = found
             subject = f"job {name}" if other == name else f"job {name} cannot start, because job {other}"
             return _verdict(reason, f"{field}: {subject} {fault}", is_trouble=True)
-    cycle = chains.cycle(observed, name)
-    if cycle:
+    if cycle := chains.cycle(observed, name):
         message = f"{field}: the jobs {' → '.join(cycle)} wait for each other, so none can start; change one path"
         return _verdict(SOURCE_UNUSABLE, message, is_trouble=True)
     status = read_status(manifest)
@@ -176,9 +174,8 @@ def _is_over(existing: Manifest | None, pods: list[Manifest]) -> bool:
 
 
 def _failure(observed: Observed, job: GVMTrainingJob, existing: Manifest, pods: list[Manifest]) -> Step | None:
-    for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE):  # another attempt would not help
-        if (message := termination_message(pods, prefix)) is not None:
-            return Step(verdict=_verdict(prefix.removesuffix(": "), message), has_failed=True)
+    if fatal := fatal_trouble(pods):
+        return Step(verdict=_verdict(fatal.reason, fatal.message), has_failed=True)
     if (failed := condition_of(existing, "Failed")) is None:
         # If the pod of a Job that is complete was deleted, its result is lost.
         is_lost = is_finished(existing) and not pods

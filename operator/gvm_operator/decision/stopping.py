@@ -64,5 +64,5 @@ def _delete_policies_and_token(observed: Observed) -> list[Action]:
     The Secret cannot be read, so the allocator's Service is deleted last, and shows whether the Secret is gone.
     """
     service = observed.of_role("Service", names.ALLOCATOR)
-    token = [Delete(kind="Secret", name=names.token_secret(observed.job["metadata"]["name"]))] if service else []
+    token = [Delete(kind="Secret", name=names.token_secret(observed.name))] if service else []
     return [*deletions(observed.of_kind("NetworkPolicy")), *token, *deletions(service)]

@@ -40,28 +40,28 @@ class Cache:
     """Objects by the job to which they belong. Not safe to use from several threads."""
 
     def __init__(self) -> None:
-        self._jobs: dict[JobKey, Manifest] = {}
-        self._children: dict[JobKey, dict[_ObjectKey, Manifest]] = {}
+        self._objects: dict[JobKey, dict[_ObjectKey, Manifest]] = {}
+        """Each job, with all that has its label."""
         self._deleted: dict[str, set[str]] = {}
         """UIDs by kind. The next listing may have begun before these objects were deleted, and still contain them."""
 
     def jobs(self) -> list[JobKey]:
         """All existing jobs."""
-        return list(self._jobs)
+        return [key for key in self._objects if self.job(key)]
 
     def job(self, key: JobKey) -> Manifest | None:
         """One job as last seen."""
-        return self._jobs.get(key)
+        return self._objects.get(key, {}).get((KIND, key[1]))
 
     def jobs_in(self, namespace: str) -> dict[str, Manifest]:
         """The jobs of a namespace, by name."""
-        return {name: job for (its_namespace, name), job in self._jobs.items() if its_namespace == namespace}
+        return {key[1]: job for key in self._objects if key[0] == namespace and (job := self.job(key))}
 
     def children(self, key: JobKey) -> list[Manifest]:
         """The job's objects, including pods, but without those of an earlier job with the same name."""
-        job = self._jobs.get(key)
+        job = self.job(key)
         uid = job["metadata"]["uid"] if job else ""
-        labelled = self._children.get(key, {}).values()
+        labelled = [child for child in self._objects.get(key, {}).values() if child is not job]
         learners = [child["metadata"]["uid"] for child in labelled if child["kind"] == "Job" and _belongs(child, {uid})]
         return [child for child in labelled if _belongs(child, {uid, *learners})]  # a learner's Job owns the servers
 
@@ -73,10 +73,8 @@ class Cache:
         cached = self._cached(key, manifest)
         if cached is not None and _version(cached) > _version(manifest):
             return None
-        if manifest["kind"] == KIND:
-            self._jobs[key] = manifest
-        else:
-            self._children.setdefault(key, {})[_object_key(manifest)] = _trim_manifest(manifest)
+        kept = manifest if manifest["kind"] == KIND else _trim_manifest(manifest)
+        self._objects.setdefault(key, {})[_object_key(manifest)] = kept
         return key
 
     def remove(self, manifest: Manifest) -> JobKey | None:
@@ -88,11 +86,9 @@ class Cache:
         cached = self._cached(key, manifest)
         if cached is not None and cached["metadata"]["uid"] != manifest["metadata"]["uid"]:
             return None  # a new object with the same name exists
-        if manifest["kind"] == KIND:
-            self._jobs.pop(key, None)
-        else:
-            self._children.get(key, {}).pop(_object_key(manifest), None)
-        self._forget_if_empty(key)
+        self._objects.get(key, {}).pop(_object_key(manifest), None)
+        if not self._objects.get(key):
+            self._objects.pop(key, None)
         return key
 
     def replace_all(
@@ -117,23 +113,10 @@ class Cache:
         return changed
 
     def _of_kind(self, kind: str) -> list[tuple[JobKey, Manifest]]:
-        if kind == KIND:
-            return list(self._jobs.items())
-        return [
-            (key, child)
-            for key, children in self._children.items()
-            for child in children.values()
-            if child["kind"] == kind
-        ]
+        return [(key, each) for key, known in self._objects.items() for each in known.values() if each["kind"] == kind]
 
     def _cached(self, key: JobKey, manifest: Manifest) -> Manifest | None:
-        if manifest["kind"] == KIND:
-            return self._jobs.get(key)
-        return self._children.get(key, {}).get(_object_key(manifest))
-
-    def _forget_if_empty(self, key: JobKey) -> None:
-        if not self._children.get(key):
-            self._children.pop(key, None)
+        return self._objects.get(key, {}).get(_object_key(manifest))
 
 
 def job_key(manifest: Manifest) -> JobKey | None:
@@ -160,13 +143,9 @@ def _is_generated(child: Manifest) -> bool:
     """Whether an object has the labels and the name that the operator gives, unlike a user's object for the job."""
     labels = child["metadata"]["labels"]
     job = labels[JOB_LABEL]
-    generated_names = [
-        names.config(job),
-        names.defaults(job),
-        names.workload(job),
-        names.learner_attempt(job, attempt_of(child)),
-    ]
+    generated_names = [names.config(job), names.defaults(job), names.workload(job)]
     generated_names += [names.child(job, role) for role in (*names.ROLES, names.MODEL_COPY)]
+    generated_names.append(names.learner_attempt(job, attempt_of(child)))
     return MANAGED_BY.items() <= labels.items() and child["metadata"]["name"] in generated_names
 
 

@@ -63,11 +63,7 @@ class Controller:
     """Reconciles all jobs of an operator.
 
     Args:
-        cluster: the API server.
-        operator: configuration that affects a job's children.
         token_key: key from which the jobs' tokens are derived.
-        progress: reads learners' progress.
-        metrics: the operator's metrics.
         num_workers: number of jobs reconciled at the same time.
         resync_seconds: time between complete listings.
         progress_seconds: time between two reads of a running job's progress.
@@ -356,21 +352,15 @@ class Controller:
             gone."""
             loop.call_soon_threadsafe(self._cache.store, manifest)
 
-        outcome = await asyncio.to_thread(
-            carry_out,
-            self._cluster,
-            observed,
-            decision,
-            cache_object,
-            unknown_kinds=self._unknown_kinds - {KUEUE_WORKLOAD},
-        )
-        self._metrics.job(key, observed.job, outcome.status)
+        optional = self._unknown_kinds - {KUEUE_WORKLOAD}
+        status, done = await asyncio.to_thread(carry_out, self._cluster, observed, decision, cache_object, optional)
+        self._metrics.job(key, observed.job, status)
         if decision.requeue_at is not None:
             wait = decision.requeue_at - datetime.now(UTC)
             self._queue.add_after(key, max(0.1, wait / timedelta(seconds=1)))
-        if outcome.error is not None:
-            raise outcome.error
-        if outcome.is_refused:
+        if done.error is not None:
+            raise done.error
+        if done.refusals:
             self._retry(key)
         else:
             self._failures.pop(key, None)

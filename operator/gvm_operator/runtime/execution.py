@@ -40,9 +40,7 @@ class Executor:
         """Execute all actions in order. A rejected one does not stop the rest, but pods are only created once all
         that they need exists, because they would otherwise hold GPUs for nothing.
 
-        Args:
-            actions: what to do.
-            unknown_kinds: kinds that this API server does not serve; a job goes without them.
+        A job goes without objects of the `unknown_kinds`, which this API server does not serve.
         """
         done, lacks_dependency = ActionResults(), False
         for action in actions:
@@ -73,11 +71,10 @@ class Executor:
                 return self._patch(action)
             case Adopt():
                 return self._adopt(action)
-            case Delete(kind=kind, name=name, uid=uid, force=True):
-                logger.warning("%s/%s: its node is lost, so it is force-deleted", self._namespace, name)
-                self._cluster.delete(kind, self._namespace, name, uid=uid, force=True)
-            case Delete(kind=kind, name=name, uid=uid):
-                self._cluster.delete(kind, self._namespace, name, uid=uid)
+            case Delete(kind=kind, name=name, uid=uid, force=force):
+                if force:
+                    logger.warning("%s/%s: its node is lost, so it is force-deleted", self._namespace, name)
+                self._cluster.delete(kind, self._namespace, name, uid=uid, force=force)
         return None
 
     def _adopt(self, orphan: Adopt) -> Manifest | None:
@@ -125,11 +122,8 @@ class Executor:
         if kind == "PersistentVolumeClaim" and not owners:  # an earlier job left it to be kept
             return existing
         if "deletionTimestamp" in existing["metadata"]:
-            message = "that of an earlier job is still being deleted"
-        else:
-            message = (
-                "exists and does not belong to this job; delete it, unless a job of the same name is being deleted"
-            )
+            raise ClusterError(409, "NotOurs", "that of an earlier job is still being deleted") from error
+        message = "exists and does not belong to this job; delete it, unless a job of the same name is being deleted"
         raise ClusterError(409, "NotOurs", message) from error
 
 

@@ -1,7 +1,7 @@
 """The operator's Prometheus metrics, with the names in the catalogue. Series of a job disappear with the job."""
 
 from collections.abc import Iterator
-from typing import NamedTuple, get_args
+from typing import get_args
 
 from prometheus_client import CollectorRegistry
 from pydantic import ValidationError
@@ -19,12 +19,8 @@ from gvm_operator.runtime.cache import JobKey
 _PHASES: tuple[str, ...] = get_args(Phase)
 _WAITING = ("Pending", "Starting")
 
-
-class Series(NamedTuple):
-    """One series of a job: the metric, and its labels in the catalogue's order."""
-
-    name: str
-    labels: tuple[str, ...]
+Series = tuple[str, ...]
+"""One series of a job: the metric, and its labels after those of the job."""
 
 
 class Metrics:
@@ -32,7 +28,7 @@ class Metrics:
 
     def __init__(self) -> None:
         self._all = Registry(OPERATOR)
-        self._jobs: dict[JobKey, dict[Series, float]] = {}
+        self._jobs: dict[JobKey, set[Series]] = {}
 
     @property
     def registry(self) -> CollectorRegistry:
@@ -64,70 +60,56 @@ class Metrics:
 
     def job(self, key: JobKey, manifest: Manifest, status: JobStatus) -> None:
         """Replace the series of a job."""
-        series = dict(_series(key, manifest, status))
-        for old in self._jobs.get(key, {}).keys() - series.keys():
-            self._all.remove(old.name, *old.labels)
-        for job_series, value in series.items():
-            self._all.set(job_series.name, value, *job_series.labels)
-        self._jobs[key] = series
+        series = {each: value for each, value in _series(manifest, status) if value is not None}
+        for name, *labels in self._jobs.get(key, set()) - series.keys():
+            self._all.remove(name, *key, *labels)
+        for (name, *labels), value in series.items():
+            self._all.set(name, value, *key, *labels)
+        self._jobs[key] = set(series)
 
     def forget(self, key: JobKey) -> None:
         """Remove the series of a deleted job."""
-        for job_series in self._jobs.pop(key, {}):
-            self._all.remove(job_series.name, *job_series.labels)
+        for name, *labels in self._jobs.pop(key, ()):
+            self._all.remove(name, *key, *labels)
 
 
-def _series(key: JobKey, manifest: Manifest, status: JobStatus) -> Iterator[tuple[Series, float]]:
-    """The series of a job. Unknown values have none."""
-    yield Series("gvm_job_info", (*key, *_kind(manifest))), 1.0
+def _series(manifest: Manifest, status: JobStatus) -> Iterator[tuple[Series, float | None]]:
+    """The series of a job with their values. One that is None is not exported."""
+    spec, progress = manifest.get("spec") or {}, status.progress
+    yield ("gvm_job_info", *_kind(spec)), 1
     for phase in _PHASES:
-        yield Series("gvm_job_phase", (*key, phase)), float(phase == status.phase)
-    for name, value in (
-        ("gvm_job_iteration", status.progress.iteration),
-        ("gvm_job_max_iterations", status.progress.max_iterations),
-        ("gvm_job_accuracy", status.progress.accuracy),
-        ("gvm_job_eval_reward", status.progress.eval_reward.mean if status.progress.eval_reward else None),
-        ("gvm_job_restarts", status.restarts),
-        (
-            "gvm_job_learner_silent",
-            any(condition.reason == SILENT and condition.status == "True" for condition in status.conditions),
-        ),
-        ("gvm_job_collapsed", any(condition.reason == COLLAPSED for condition in status.conditions)),
-        ("gvm_job_start_time_seconds", _unix(status.start_time)),
-        ("gvm_job_completion_time_seconds", _unix(status.completion_time)),
-        ("gvm_job_waiting_since_timestamp_seconds", _waiting_since(manifest, status)),
-    ):
-        if value is not None:
-            yield Series(name, key), float(value)
+        yield ("gvm_job_phase", phase), phase == status.phase
+    yield ("gvm_job_iteration",), progress.iteration
+    yield ("gvm_job_max_iterations",), progress.max_iterations
+    yield ("gvm_job_accuracy",), progress.accuracy
+    yield ("gvm_job_eval_reward",), progress.eval_reward.mean if progress.eval_reward else None
+    yield ("gvm_job_restarts",), status.restarts
+    yield ("gvm_job_learner_silent",), any((each.reason, each.status) == (SILENT, "True") for each in status.conditions)
+    yield ("gvm_job_collapsed",), any(each.reason == COLLAPSED for each in status.conditions)
+    yield ("gvm_job_start_time_seconds",), _unix(status.start_time)
+    yield ("gvm_job_completion_time_seconds",), _unix(status.completion_time)
+    yield ("gvm_job_waiting_since_timestamp_seconds",), _waiting_since(manifest, status)
     for role in names.ROLES:
         counts = status.role(role)
         desired = 0 if status.phase in (*TERMINAL, "Suspended") else counts.desired
-        yield Series("gvm_job_pods_desired", (*key, role)), float(desired)
-        yield Series("gvm_job_pods_ready", (*key, role)), float(counts.ready)
-        num_gpus = float(desired * _gpus_per_pod(manifest, role))
-        yield Series("gvm_job_gpus", (*key, role)), num_gpus
-        if num_gpus:
-            yield Series("gvm_job_active_gpus", (*key, role)), num_gpus
+        num_gpus = desired * _gpus_per_pod(spec.get(role) or {})
+        yield ("gvm_job_pods_desired", role), desired
+        yield ("gvm_job_pods_ready", role), counts.ready
+        yield ("gvm_job_gpus", role), num_gpus
+        yield ("gvm_job_active_gpus", role), num_gpus or None
 
 
-def _kind(manifest: Manifest) -> tuple[str, str, str]:
+def _kind(spec: Manifest) -> tuple[str, str, str]:
     """Policy, algorithm and model, with defaults for those that the job does not name."""
-    return (
-        _text(manifest, "allocation", "policy") or "gvm_auto",
-        _text(manifest, "algorithm", "name") or "grpo",
-        _text(manifest, "model", "path"),
-    )
+    allocation, algorithm, model = (spec.get(name) or {} for name in ("allocation", "algorithm", "model"))
+    policy = allocation.get("policy") or ("uniform" if algorithm.get("teacher") else "gvm_auto")
+    return str(policy), str(algorithm.get("name") or "grpo"), str(model.get("path") or "")
 
 
-def _text(manifest: Manifest, section: str, field: str) -> str:
-    return str(((manifest.get("spec") or {}).get(section) or {}).get(field) or "")
-
-
-def _gpus_per_pod(manifest: Manifest, role: str) -> int:
-    """Number of GPUs per pod of the role, or 0 if the job was never valid."""
-    resources = ((manifest.get("spec") or {}).get(role) or {}).get("resources") or {}
+def _gpus_per_pod(role: Manifest) -> int:
+    """0 if the job was never valid."""
     try:
-        return ResourcesSpec.model_validate(resources).num_gpus
+        return ResourcesSpec.model_validate(role.get("resources") or {}).num_gpus
     except ValidationError:
         return 0
 

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 
 from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL, JobStatus
@@ -10,7 +9,7 @@ from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_operator.decision import events, job_status
 from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.result import ReconcileResult
-from gvm_operator.runtime.execution import Executor, status_patch
+from gvm_operator.runtime.execution import ActionResults, Executor, status_patch
 
 logger = logging.getLogger(__name__)
 
@@ -18,28 +17,10 @@ Saw = Callable[[Manifest], object]
 """Called with every object that the API server returns."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Outcome:
-    """The result of executing a decision."""
-
-    status: JobStatus
-    is_refused: bool = False
-    """Whether the API server rejected one of the actions."""
-    error: ClusterError | None = None
-    """See `ActionResults.error`."""
-
-
 def carry_out(
-    cluster: Cluster, observed: Observed, decision: ReconcileResult, saw: Saw, *, unknown_kinds: Collection[str] = ()
-) -> Outcome:
-    """Execute the decision and write the status.
-
-    Args:
-        cluster: the API server.
-        observed: what was decided on.
-        decision: what to do, and the status after it.
-        saw: see `Saw`.
-        unknown_kinds: kinds that this API server does not serve; a job goes without them.
+    cluster: Cluster, observed: Observed, decision: ReconcileResult, saw: Saw, unknown_kinds: Collection[str] = ()
+) -> tuple[JobStatus, ActionResults]:
+    """Execute the decision, as `Executor.perform` does, and write the status. Returns the outcomes of both.
 
     Raises:
         ClusterError: the status cannot be written, e.g. (409) because the job has changed since.
@@ -54,7 +35,7 @@ def carry_out(
     status = job_status.with_refusals(observed, decision.status, done.refusals)
     if status.phase not in TERMINAL:
         _write_status(cluster, observed, status, saw)
-    return Outcome(status=status, is_refused=bool(done.refusals), error=done.error)
+    return status, done
 
 
 def _write_status(cluster: Cluster, observed: Observed, status: JobStatus, saw: Saw) -> None:
@@ -67,7 +48,7 @@ def _write_status(cluster: Cluster, observed: Observed, status: JobStatus, saw: 
         if error.code == 404:
             return  # deleted; the watch reports it
         if error.code == 409:  # changed; the next pass decides again
-            saw({**cluster.get(KIND, job["metadata"]["namespace"], job["metadata"]["name"]), "kind": KIND})
+            saw({**cluster.get(KIND, job["metadata"]["namespace"], observed.name), "kind": KIND})
         raise
     saw({**written, "kind": KIND})
     for event in events.transitions(observed.status, status):
@@ -84,5 +65,4 @@ def _record(cluster: Cluster, observed: Observed, event: events.Event) -> None:
 
 
 def _name(observed: Observed) -> str:
-    metadata = observed.job["metadata"]
-    return f"{metadata['namespace']}/{metadata['name']}"
+    return f"{observed.job['metadata']['namespace']}/{observed.name}"

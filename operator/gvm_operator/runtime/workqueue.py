@@ -24,7 +24,7 @@ class WorkQueue[K: Hashable]:
 
     def add(self, key: K) -> None:
         """Add a key that is due now."""
-        self._cancel_timer(key)
+        self.forget(key)
         if key in self._at_work:
             self._again.add(key)
         elif key not in self._waiting:
@@ -38,12 +38,13 @@ class WorkQueue[K: Hashable]:
         timer = self._timers.get(key)
         if timer is not None and timer.when() <= when:
             return
-        self._cancel_timer(key)
-        self._timers[key] = loop.call_at(when, self._due, key)
+        self.forget(key)
+        self._timers[key] = loop.call_at(when, self.add, key)
 
     def forget(self, key: K) -> None:
         """Remove a key that is due later."""
-        self._cancel_timer(key)
+        if timer := self._timers.pop(key, None):
+            timer.cancel()
 
     async def get(self) -> K:
         """The next key. Call `done` afterwards."""
@@ -58,12 +59,3 @@ class WorkQueue[K: Hashable]:
         if key in self._again:
             self._again.discard(key)
             self.add(key)
-
-    def _due(self, key: K) -> None:
-        self._timers.pop(key, None)
-        self.add(key)
-
-    def _cancel_timer(self, key: K) -> None:
-        timer = self._timers.pop(key, None)
-        if timer is not None:
-            timer.cancel()

@@ -90,14 +90,8 @@ def unapplied_settings(observed: Observed, request: Request) -> Iterator[SpecPro
                 f"spec.{role}.replicas", f"the job holds quota for {num_admitted}, and a quota for {count} {_LATER}"
             )
         if existing.topology_levels(role) and role not in request.pinned_roles and role != names.ALLOCATOR:
-            yield (
-                SpecProblem(
-                    f"spec.{role}",
-                    "a claim or a pod affinity keeps these pods from the nodes that Kueue's topology has "
-                    "assigned, so they may block other jobs",
-                    topology.UNTIE,
-                )
-            )
+            reason = "a claim or a pod affinity keeps these pods from the nodes that Kueue's topology has assigned"
+            yield SpecProblem(f"spec.{role}", f"{reason}, so they may block other jobs", topology.UNTIE)
 
 
 def _is_abandoned(observed: Observed) -> bool:

@@ -37,11 +37,10 @@ def fields(observed: Observed, named: Reference | None) -> Manifest | None:
 
 def problem(named: Reference) -> SpecProblem:
     """What to do about a class that does not exist."""
+    reason = f"there is no {named.kind} {named.name!r}"
     if named.kind == WORKLOAD_CLASS:
-        return SpecProblem(
-            f"label {PRIORITY_LABEL}", f"there is no {named.kind} {named.name!r}", "create it, or change the label"
-        )
-    return SpecProblem("priorityClassName", f"there is no {named.kind} {named.name!r}", "create it, or name another")
+        return SpecProblem(f"label {PRIORITY_LABEL}", reason, "create it, or change the label")
+    return SpecProblem("priorityClassName", reason, "create it, or name another")
 
 
 def change(existing: WorkloadState, wanted: Manifest | None) -> Manifest:

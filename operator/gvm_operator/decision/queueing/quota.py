@@ -16,7 +16,7 @@ from gvm_operator.children.workload import KUEUE_WORKLOAD, REQUEST_LABEL
 from gvm_operator.decision import conditions, stopping
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Action, Create, Delete, Patch, deletions
-from gvm_operator.decision.conditions import ConditionState
+from gvm_operator.decision.conditions import ConditionState, met, unmet
 from gvm_operator.decision.observed import Manifest, Observed, role_of
 from gvm_operator.decision.queueing import admission, priority, readiness, readmission
 from gvm_operator.decision.queueing.request import Request
@@ -92,7 +92,7 @@ def _finish(observed: Observed, status: JobStatus) -> list[Action]:
     existing = WorkloadState.of(observed)
     if not existing.exists or existing.holds("Finished"):
         return []
-    finished = ConditionState(type="Finished", status=True, reason=status.phase, message=status.message)
+    finished = met("Finished", status.phase, status.message)
     return _release(observed, finished) if existing.is_evicted else _status_update(observed, [finished])
 
 
@@ -101,12 +101,10 @@ def _release(observed: Observed, *more: ConditionState) -> list[Action]:
     eviction = existing.condition("Evicted")
     reason, message = eviction["reason"], eviction["message"]
     verdicts = [
-        ConditionState(type="QuotaReserved", status=False, reason="Pending", message=message),
-        ConditionState(
-            type="Admitted", status=False, reason="NoReservation", message="The workload has no reservation"
-        ),
+        unmet("QuotaReserved", "Pending", message),
+        unmet("Admitted", "NoReservation", "The workload has no reservation"),
         ConditionState(type="Requeued", status=reason in _KEEP_THEIR_PLACE, reason=reason, message=message),
-        ConditionState(type="PodsReady", status=False, reason="WaitForStart", message="all pods are gone"),
+        unmet("PodsReady", "WaitForStart", "all pods are gone"),
     ]
     seconds = existing.execution_seconds(observed.now)
     return _status_update(observed, [*verdicts, *more], admission=None, accumulatedPastExecutionTimeSeconds=seconds)

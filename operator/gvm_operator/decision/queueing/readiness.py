@@ -3,7 +3,7 @@
 from gvm_api import names
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.decision import conditions
-from gvm_operator.decision.conditions import ConditionState
+from gvm_operator.decision.conditions import ConditionState, met, unmet
 from gvm_operator.decision.observed import Observed, is_ready, phase_of
 from gvm_operator.decision.queueing.state import WorkloadState
 
@@ -14,9 +14,9 @@ def transition(observed: Observed, status: JobStatus) -> ConditionState | None:
     if not existing.holds("Admitted") or can_train == existing.holds("PodsReady"):
         return None
     if not can_train:
-        return ConditionState(type="PodsReady", status=False, reason="WaitForRecovery", message="the job cannot train")
+        return unmet("PodsReady", "WaitForRecovery", "the job cannot train")
     reason = "Recovered" if existing.condition("PodsReady").get("reason") == "WaitForRecovery" else "Started"
-    return ConditionState(type="PodsReady", status=True, reason=reason, message="the job has the pods that it needs")
+    return met("PodsReady", reason, "the job has the pods that it needs")
 
 
 def _can_train(observed: Observed, status: JobStatus) -> bool:

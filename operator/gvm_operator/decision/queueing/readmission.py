@@ -12,7 +12,7 @@ from gvm_operator.children import queue_labels
 from gvm_operator.children.placement import followers
 from gvm_operator.decision import nodes
 from gvm_operator.decision.deadlines import readmission_at
-from gvm_operator.decision.observed import Observed, is_placed, role_of
+from gvm_operator.decision.observed import Observed, any_condition, is_placed, role_of
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState
 
@@ -71,8 +71,5 @@ def _with_constraints(observed: Observed, job: GVMTrainingJob, record: QueueStat
 
 def _is_volume_elsewhere(observed: Observed) -> bool:
     """Kueue knows nothing of volumes that are bound to a zone or a node."""
-    return any(
-        condition["type"] == "PodScheduled" and _VOLUME_ELSEWHERE.search(condition.get("message", ""))
-        for pod in observed.pods_of(names.LEARNER, attempt=observed.attempt)
-        for condition in pod["status"].get("conditions") or ()
-    )
+    pods = observed.pods_of(names.LEARNER, attempt=observed.attempt)
+    return any(_VOLUME_ELSEWHERE.search(any_condition(pod, "PodScheduled").get("message", "")) for pod in pods)

@@ -8,7 +8,7 @@ from typing import Self
 from gvm_api import names
 from gvm_operator.children.queue_labels import label_of
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision.observed import Manifest, Observed, Reference, time_of
+from gvm_operator.decision.observed import Manifest, Observed, Reference, any_condition, time_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class WorkloadState:
     @classmethod
     def of(cls, observed: Observed) -> Self:
         """The Workload of the observed job."""
-        stored = observed.child(KUEUE_WORKLOAD, names.workload(observed.job["metadata"]["name"])) or {}
+        stored = observed.child(KUEUE_WORKLOAD, names.workload(observed.name)) or {}
         return cls(stored.get("metadata") or {}, stored.get("spec") or {}, stored.get("status") or {})
 
     @property
@@ -78,7 +78,7 @@ class WorkloadState:
 
     def condition(self, kind: str) -> Manifest:
         """A condition with any status, or an empty dictionary."""
-        return next((condition for condition in self.status.get("conditions") or () if condition["type"] == kind), {})
+        return any_condition({"status": self.status}, kind)
 
     def holds(self, kind: str) -> bool:
         """Whether a condition is true."""

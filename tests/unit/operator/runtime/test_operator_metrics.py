@@ -89,6 +89,13 @@ def test_a_job_whose_kind_changes_has_one_series_still(metrics: Metrics) -> None
     assert len(series(metrics, "gvm_job_phase")) == 6
 
 
+def test_a_job_with_a_teacher_is_labelled_with_its_default_policy(metrics: Metrics) -> None:
+    metrics.job(A, job(algorithm={"teacher": {"path": "org/large"}}), is_in("Pending"))
+    assert series(metrics, "gvm_job_info") == {
+        '{algorithm="grpo",job="a",model="m",namespace="default",policy="uniform"}': 1
+    }
+
+
 @pytest.mark.parametrize("spec", [{}, {"model": None, "algorithm": None}, {"model": {"path": 'a"b\\c\nd'}}])
 def test_a_job_that_was_never_valid_has_series_as_well(metrics: Metrics, spec: dict[str, Any]) -> None:
     metrics.job(A, {"metadata": {"name": "a"}, "spec": spec}, is_in("Pending"))

@@ -57,7 +57,7 @@ def test_a_webhook_that_is_down_is_a_condition_and_the_deadline_runs(cluster, op
             raise ClusterError(code, "InternalError", 'failed calling webhook "policy"')
 
     def look():
-        return carry_out(cluster, operator.refresh().observed(), operator.decide(), operator.cache.store)
+        return carry_out(cluster, operator.refresh().observed(), operator.decide(), operator.cache.store)[1]
 
     cluster.apply(make_job(runPolicy={"startupDeadlineSeconds": 30}))
     cluster.fault = webhook
