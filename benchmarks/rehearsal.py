@@ -29,8 +29,8 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job
 from gvm_api.paths import value_at
-from gvm_api.selection import GROUP
 from gvm_api.spec import defaults
+from gvm_api.spec.policies import GROUP
 from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_cli.records.local_runs import read_status

@@ -84,11 +84,7 @@ class LearnerEnv:
 
 
 def require(name: str) -> str:
-    """The value of an environment variable.
-
-    Raises:
-        ValueError: it is unset or empty.
-    """
+    """The value of an environment variable. Raises ValueError if it is unset or empty."""
     value = os.environ.get(name, "")
     if not value:
         raise ValueError(f"environment variable {name} is not set; start this process with `gvm run` or the operator")
@@ -96,11 +92,7 @@ def require(name: str) -> str:
 
 
 def require_port(name: str) -> int:
-    """The value of an environment variable that holds a port.
-
-    Raises:
-        ValueError: it is unset, or not a port number.
-    """
+    """Like `require`, for a variable that must be a port number."""
     value = require(name)
     if not value.isdecimal() or not 0 < int(value) < 2**16:
         raise ValueError(f"environment variable {name} is {value!r}; set it to a port number from 1 to 65535")
@@ -108,11 +100,7 @@ def require_port(name: str) -> int:
 
 
 def learner_env() -> LearnerEnv:
-    """Read the learner's environment.
-
-    Raises:
-        ValueError: a variable is unset, or the port is not a number.
-    """
+    """Read the learner's environment. Raises like `require_port`."""
     return LearnerEnv(
         job_file=Path(require(JOB_FILE)),
         run_dir=Path(require(RUN_DIR)),

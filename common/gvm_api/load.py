@@ -4,7 +4,6 @@ import copy
 import difflib
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic.alias_generators import to_camel
 
 from gvm_api import limits, yaml_format
-from gvm_api.base import IS_RECORDED, section_of
+from gvm_api.base import IS_RECORDED, Manifest, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import RetiredError, SpecError, SpecProblem
 from gvm_api.job_file.missing_features import answer_to, answer_within
@@ -35,7 +34,6 @@ def load_job(path: Path, *, is_recorded: bool = False, skips_unknown: bool = Fal
     """Read and validate a job file (YAML or JSON, one document).
 
     Args:
-        path: the file.
         is_recorded: whether a run stored it. It is then migrated, keeps the meaning that it had, and
             rules about several fields, which may be newer, do not apply.
         skips_unknown: whether to ignore fields that only a later release knows.
@@ -43,16 +41,11 @@ def load_job(path: Path, *, is_recorded: bool = False, skips_unknown: bool = Fal
     Raises:
         InvalidJobError: the file cannot be read or parsed, or it is not a valid GVMTrainingJob.
     """
-    text = _text(path)
-    return parse_job(text, source=str(path), is_recorded=is_recorded, skips_unknown=skips_unknown)
+    return parse_job(_text(path), source=str(path), is_recorded=is_recorded, skips_unknown=skips_unknown)
 
 
 def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknown: bool = False) -> GVMTrainingJob:
-    """Validate the text of a job file; `source` is its name in messages, the other arguments are as for `load_job`.
-
-    Raises:
-        InvalidJobError: as for `load_job`.
-    """
+    """`load_job` for the text of a job file; `source` is its name in messages."""
     manifest = _manifest(text, source=source, is_recorded=is_recorded)
     if not is_recorded:
         return validate_job(manifest)
@@ -69,9 +62,7 @@ def load_with_warnings(
     """The job in a file that a user wrote, with the changes of `--set`, and its `job_warnings`.
 
     With `started`, the file continues the run which has recorded that job, so it may have retired fields and values.
-
-    Raises:
-        InvalidJobError: as for `load_job`.
+    Raises like `load_job`.
     """
     manifest = _manifest(_text(path), source=str(path), is_recorded=False)
     limited = [] if started is None else list(limitations(manifest))
@@ -90,15 +81,15 @@ def recorded_manifest(path: Path) -> dict[str, Any]:
 
 
 def with_overrides(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
-    """The manifest with the changes of `--set`.
-
-    Raises:
-        InvalidJobError: a change cannot be applied.
-    """
+    """The manifest with the changes of `--set`. Raises InvalidJobError if one cannot be applied."""
     try:
         return apply_overrides(manifest, overrides)
     except ValueError as error:
-        raise InvalidJobError([SpecProblem("", one_line(str(error)))]) from error
+        raise _invalid("", one_line(str(error))) from error
+
+
+def _invalid(field: str, reason: str, fix: str = "") -> InvalidJobError:
+    return InvalidJobError([SpecProblem(field, reason, fix)])
 
 
 def _text(path: Path) -> str:
@@ -107,12 +98,10 @@ def _text(path: Path) -> str:
         with path.open("rb") as file:
             content = file.read(limits.MAX_JOB_BYTES + 1)
     except OSError as error:
-        raise InvalidJobError([SpecProblem(str(path), f"cannot be read ({error})", fix)]) from error
+        raise _invalid(str(path), f"cannot be read ({error})", fix) from error
     if len(content) > limits.MAX_JOB_BYTES:
         line = 1 + content.count(b"\n", 0, limits.MAX_JOB_BYTES)
-        raise InvalidJobError(
-            [SpecProblem(str(path), f"is larger than {limits.MAX_JOB_BYTES} bytes at line {line}", fix)]
-        )
+        raise _invalid(str(path), f"is larger than {limits.MAX_JOB_BYTES} bytes at line {line}", fix)
     try:
         return decode(content)
     except SpecError as error:
@@ -123,29 +112,23 @@ def _manifest(text: str, *, source: str, is_recorded: bool) -> dict[str, Any]:
     try:  # a run records the defaults too
         documents = yaml_format.load_all(text, max_values=limits.MAX_JOB_VALUES * (2 if is_recorded else 1))
     except ValueError as error:
-        raise InvalidJobError([SpecProblem("", one_line(f"{source}: {error}"))]) from error
+        raise _invalid("", one_line(f"{source}: {error}")) from error
     if len(documents) == 1 and isinstance(documents[0], dict):
         return documents[0]
     fault = f"a {type(documents[0]).__name__}" if len(documents) == 1 else f"{len(documents)} documents"
-    raise InvalidJobError(
-        [SpecProblem(source, f"contains {fault}", f"write exactly one object of kind {KIND}, apiVersion {API_VERSION}")]
-    )
+    raise _invalid(source, f"contains {fault}", f"write exactly one object of kind {KIND}, apiVersion {API_VERSION}")
 
 
 def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_unknown: bool = False) -> GVMTrainingJob:
     """Validate a manifest that is already parsed. As strict as the API server: "8" is not an integer.
 
-    Args:
-        manifest: the job as a dictionary.
-        is_recorded: whether it was accepted before. Retired fields and values are then converted, and rules about
-            several fields do not apply.
-        skips_unknown: whether to ignore fields that only a later release knows.
+    If it `is_recorded`, retired fields and values are converted. Otherwise, the arguments are as for `load_job`.
 
     Raises:
         InvalidJobError: it is not a valid GVMTrainingJob.
     """
     if not is_recorded and (excess := limits.excess(manifest)):
-        raise InvalidJobError([SpecProblem("", one_line(excess))])
+        raise _invalid("", one_line(excess))
     if is_recorded:
         manifest = recorded.upgraded_manifest(manifest)
     elif retired := new_jobs.refusals(manifest.get("spec")):
@@ -159,16 +142,9 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
         )
     except ValidationError as error:
         faults = error.errors(include_url=False)
-        skipped = [
-            fault["loc"]
-            for fault in faults
-            if (skips_unknown and fault["type"] == "extra_forbidden") or _is_empty_section(fault)
-        ]
-        whole = [fault["loc"] for fault in faults if _is_whole_number(fault)]
-        if skipped or whole:
-            corrected = _without_fields(manifest, skipped) if skipped else _with_integers(manifest, whole)
+        if (corrected := _corrected(manifest, faults, skips_unknown=skips_unknown)) is not None:
             return validate_job(corrected, is_recorded=is_recorded, skips_unknown=skips_unknown)
-        raise InvalidJobError(list(_describe(manifest, [dict(fault) for fault in faults]))) from error
+        raise InvalidJobError(list(_describe(manifest, faults))) from error
 
 
 def stored_job(resource: Mapping[str, Any], *, skips_unknown: bool = True) -> GVMTrainingJob:
@@ -197,6 +173,24 @@ def _without_derived_nulls(spec: Any) -> Any:
     return spec
 
 
+def _corrected(manifest: Manifest, faults: Sequence[Mapping[str, Any]], *, skips_unknown: bool) -> Manifest | None:
+    """A copy of the manifest without those faults that need no user. None if it has no such fault."""
+    corrected, has_changed = copy.deepcopy(manifest), False
+    for fault in faults:
+        is_skipped = (skips_unknown and fault["type"] == "extra_forbidden") or _is_empty_section(fault)
+        if is_skipped or _is_whole_number(fault):
+            *parents, name = _existing_prefix(manifest, fault["loc"])
+            part: Any = corrected
+            for key in parents:
+                part = part[key]
+            if is_skipped:
+                part.pop(name, None)
+            else:
+                part[name] = int(fault["input"])
+            has_changed = True
+    return corrected if has_changed else None
+
+
 def _is_whole_number(fault: Mapping[str, Any]) -> bool:
     """Helm writes the integer 2592000 as 2.592e+06, which the API server accepts."""
     number = fault["input"]
@@ -205,12 +199,10 @@ def _is_whole_number(fault: Mapping[str, Any]) -> bool:
 
 def _is_empty_section(fault: Mapping[str, Any]) -> bool:
     """A section whose lines are all commented out is null in YAML. As for the API server, it counts as unset."""
-    return fault["type"] in _NOT_A_SECTION and fault["input"] is None and _is_optional(fault["loc"])
-
-
-def _is_optional(location: Sequence[str | int]) -> bool:
-    fields = _model_at(GVMTrainingJob, location[:-1]).model_fields.values()
-    return any(field.alias == location[-1] and not field.is_required() for field in fields)
+    if fault["type"] not in _NOT_A_SECTION or fault["input"] is not None:
+        return False
+    fields = _model_at(GVMTrainingJob, fault["loc"][:-1]).model_fields.values()
+    return any(field.alias == fault["loc"][-1] and not field.is_required() for field in fields)
 
 
 def job_warnings(
@@ -220,35 +212,10 @@ def job_warnings(
 
     `written` is the spec that its author wrote, if the manifest is a stored one with all defaults.
     """
-    is_stored = "uid" in manifest.get("metadata", {})  # an earlier API server has filled in fields that are now retired
-    leftovers = new_jobs.leftovers(written if is_stored else manifest["spec"])
-    return [*leftovers, *unused_fields(job.spec, written or manifest["spec"])]
+    return [*new_jobs.leftovers(manifest, written), *unused_fields(job.spec, written or manifest["spec"])]
 
 
-def _without_fields(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:
-    manifest = copy.deepcopy(manifest)
-    for part, name in _holders(manifest, places):
-        del part[name]
-    return manifest
-
-
-def _with_integers(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:
-    manifest = copy.deepcopy(manifest)
-    for part, name in _holders(manifest, places):
-        part[name] = int(part[name])
-    return manifest
-
-
-def _holders(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> Iterator[tuple[Any, str | int]]:
-    """For each place, the object or list that contains its value, and the key there."""
-    for *parents, name in map(partial(_existing_prefix, manifest), places):
-        part: Any = manifest
-        for step in parents:
-            part = part[step]
-        yield part, name
-
-
-def _describe(manifest: Any, faults: Sequence[dict[str, Any]]) -> Iterator[SpecProblem]:
+def _describe(manifest: Any, faults: Sequence[Mapping[str, Any]]) -> Iterator[SpecProblem]:
     """One line for each problem.
 
     For a union, pydantic reports each member that did not fit; these become one line. A problem inside a list or an
@@ -261,8 +228,7 @@ def _describe(manifest: Any, faults: Sequence[dict[str, Any]]) -> Iterator[SpecP
     explained = {place[:depth] for place in by_place for depth in range(len(place))}
     for same_place in (faults for place, faults in by_place.items() if place not in explained):
         messages = dict.fromkeys(fault["msg"] for fault in same_place)
-        first = same_place[0]
-        yield spec_error(GVMTrainingJob, {**first, "msg": " or ".join(messages)}).problem
+        yield spec_error(GVMTrainingJob, {**same_place[0], "msg": " or ".join(messages)}).problem
 
 
 def _existing_prefix(value: Any, location: Sequence[str | int]) -> tuple[str | int, ...]:
@@ -330,8 +296,6 @@ def _fields(model: type[BaseModel]) -> list[str]:
 
 def _model_at(model: type[BaseModel], location: Sequence[str | int]) -> type[BaseModel]:
     for part in location:
-        field = next((f for f in model.model_fields.values() if f.alias == part), None)
-        if field is None:
-            continue  # an index into a list
-        model = section_of(field) or model
+        field = next((f for f in model.model_fields.values() if f.alias == part), None)  # None for an index
+        model = (field and section_of(field)) or model
     return model

@@ -155,12 +155,8 @@ def language_config(config: Any) -> dict[str, Any]:
 
     If the layers differ, the sizes are those of the layer with the largest KV cache.
     """
-    layers = [
-        layer.to_dict() | {name: getattr(layer, name, None) for name in _ALIASED} for layer in layer_configs(config)
-    ]
-    text: dict[str, Any] = max(
-        layers, key=lambda layer: ModelSize.of(layer).num_kv_heads * ModelSize.of(layer).head_dim
-    )
+    layers = [each.to_dict() | {name: getattr(each, name, None) for name in _ALIASED} for each in layer_configs(config)]
+    text: dict[str, Any] = max(layers, key=lambda layer: (size := ModelSize.of(layer)).num_kv_heads * size.head_dim)
     text["num_experts_per_tok"] = text["num_experts_per_tok"] or text.get("top_k_experts")  # Gemma 4's name
     return text
 

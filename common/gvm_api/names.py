@@ -23,11 +23,7 @@ def is_object_name(name: str) -> bool:
 
 
 def check_job_name(name: str) -> None:
-    """Reject a job name that does not leave room for the names of the job's objects.
-
-    Raises:
-        ValueError: `name` is not a DNS label that starts with a letter, or it is longer than `MAX_JOB_NAME`.
-    """
+    """Raise ValueError unless the name is a DNS label that leaves room for the names of the job's objects."""
     if not _DNS_LABEL.fullmatch(name):
         raise ValueError(
             f"{name!r} is not a valid name; use lower-case letters, digits and '-', starting with a letter"

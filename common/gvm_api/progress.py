@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from gvm_api.base import Contract, Count, Items
+from gvm_api.base import UNSET, Contract, Count, Items
 from gvm_api.finding import Finding
 from gvm_api.status import DefaultModel, MeanReward, Resumed, SftProgress
 
@@ -56,22 +56,22 @@ class Progress(Contract):
     accuracy: float | None = None
     """The latest accuracy on the first evaluation set."""
 
-    eval_reward: MeanReward | None = Field(default=None, exclude_if=lambda reward: reward is None)
+    eval_reward: MeanReward | None = UNSET
     """The latest mean reward on the first evaluation set."""
 
     score_limits: str = Field(default="", exclude_if=lambda limits: not limits)
     """What these two scores do not show, such as responses that were cut off and rows that were left out."""
 
-    sft: SftProgress | None = Field(default=None, exclude_if=lambda sft: sft is None)
+    sft: SftProgress | None = UNSET
     """The progress of supervised fine-tuning, if the job has `sft`."""
 
-    resumed: Resumed | None = Field(default=None, exclude_if=lambda resumed: resumed is None)
+    resumed: Resumed | None = UNSET
     """The checkpoint from which the learner has resumed, if any."""
 
-    best_iteration: Count | None = Field(default=None, exclude_if=lambda iteration: iteration is None)
+    best_iteration: Count | None = UNSET
     """The iteration of checkpoints/best, once there is one."""
 
-    model: DefaultModel | None = Field(default=None, exclude_if=lambda model: model is None)
+    model: DefaultModel | None = UNSET
     """The model that the run hands out by default, once it has a checkpoint."""
 
     has_no_good_model: bool | None = Field(default=None, exclude_if=lambda has_none: not has_none)

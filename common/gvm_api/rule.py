@@ -125,10 +125,8 @@ class Rule:
         def fill_in(placeholder: re.Match[str]) -> str:
             path, values = placeholder["path"], {"match": self.when.evaluate, **(self.values or {})}
             filler = values.get(path, value(path).evaluate)(part)
-            text = (
-                repr(filler) if placeholder["quoted"] else f"{filler:g}" if isinstance(filler, float) else str(filler)
-            )
-            return placeholder["space"] + text
+            text = f"{filler:g}" if isinstance(filler, float) else str(filler)
+            return placeholder["space"] + (repr(filler) if placeholder["quoted"] else text)
 
         raise SpecError(*(_PLACEHOLDER.sub(fill_in, text) for text in (self.field, self.reason, self.fix)))
 

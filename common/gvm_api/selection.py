@@ -5,8 +5,7 @@ from typing import Any, cast
 
 from gvm_api.spec import AllocationSpec, JobSpec
 from gvm_api.spec.defaults import SHORT_RESPONSE_TOKENS
-from gvm_api.spec.policies import GROUP as GROUP
-from gvm_api.spec.policies import EstimatorKind, estimator_kind
+from gvm_api.spec.policies import GROUP, EstimatorKind, estimator_kind
 
 PREDICTED_POWER = 2.0
 """Under gvm_auto, a prompt's chance grows with this power of the priority that is predicted for it."""

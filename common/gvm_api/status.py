@@ -327,13 +327,13 @@ class JobStatus(Contract):
     disruptions: int = 0
     """Restarts that do not count towards backoffLimit, because a pod was deleted or lost its node."""
 
-    last_failure: LearnerFailure | None = Field(default=None, exclude_if=lambda value: value is None)
+    last_failure: LearnerFailure | None = UNSET
     """The learner's latest failure in a cluster."""
 
     failed_nodes: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
     """Nodes on which the learner or a server has failed, the latest last. New pods prefer other nodes."""
 
-    startup: Startup | None = Field(default=None, exclude_if=lambda value: value is None)
+    startup: Startup | None = UNSET
     """In a cluster, the last progress of a learner that does not train yet."""
 
     resumes_from: Literal["Checkpoint", "Beginning"] | None = UNSET

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from gvm_api.base import Contract, Count, Items
+from gvm_api.base import UNSET, Contract, Count, Items
 from gvm_api.errors import SpecError
 from gvm_api.migrations.allocator import current_rules_request
 from gvm_api.migrations.jobs import upgraded_allocation
@@ -91,7 +91,7 @@ class PromptOutcome(Contract):
     num_unjudged: Count = 0
     """Samples that could not be judged (timeout or error). They are counted, but do not affect the acceptance rate."""
 
-    num_better: Known | None = _omitted_if_default(None)
+    num_better: Known | None = UNSET
     """For `gvm_auto` with graded rewards: the number of accepted samples with which rewards of 0 and 1 would have the
     same spread. If given, the prompt's rate is estimated from this number instead of `numAccepted`."""
 
@@ -104,7 +104,7 @@ class PromptOutcome(Contract):
     predicted_rate: Rate | None = None
     """The acceptance rate predicted before sampling, if there was a prediction."""
 
-    predicted_disagreement: Rate | None = _omitted_if_default(None)
+    predicted_disagreement: Rate | None = UNSET
     """The prompt's entry in `predictedDisagreements` of the request for rules."""
 
     source: str = _omitted_if_default("")
@@ -264,7 +264,7 @@ class RulesRequest(Mutation):
     fits_baseline: bool = _omitted_if_default(False)
     """Whether family `rloo` compares a reward with a fitted baseline, so that a single sample has a gradient."""
 
-    costs: SampleCosts | None = _omitted_if_default(None)
+    costs: SampleCosts | None = UNSET
     """If left out, groups are as small as the algorithm allows, and all responses count as trained on."""
 
     sources: Items[str] = _omitted_if_default(())

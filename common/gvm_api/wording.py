@@ -6,7 +6,6 @@ import re
 MISSING = "–"
 NOTABLE = 0.02
 """The share of the responses from which a figure says that they were cut off or left out."""
-_LONGEST_MESSAGE = 200
 
 
 def without_numbers(message: str) -> str:
@@ -40,10 +39,10 @@ def compact(value: float | None) -> str:
     return f"{value:.0f}" if value >= 9.95 or value == int(value) else f"{value:.1f}"
 
 
-def shortened(text: str) -> str:
+def shortened(text: str, limit: int = 200) -> str:
     """A message on one line, cut off if it is long."""
     text = " ".join(text.split())
-    return text if len(text) <= _LONGEST_MESSAGE else f"{text[: _LONGEST_MESSAGE - 1]}…"
+    return text if len(text) <= limit else f"{text[: limit - 1]}…"
 
 
 def quoted(value: object, limit: int) -> str:

@@ -113,12 +113,14 @@ class _Loader(yaml.SafeLoader):
 class _Dumper(yaml.SafeDumper):
     """Quotes text that the loader would read as a number, and writes no anchors."""
 
+    line_break_style = "|"
+    """Text with several lines is a block, so that embedded files stay readable."""
+
     def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002 (the interface)
         return True
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
-        """Writes text with several lines as a block, so that embedded files stay readable."""
-        return self.represent_scalar(_TAG + "str", text, style="|" if "\n" in text else None)
+        return self.represent_scalar(_TAG + "str", text, style=self.line_break_style if "\n" in text else None)
 
 
 _Dumper.add_representer(str, _Dumper.represent_text)
@@ -127,12 +129,7 @@ _Dumper.add_implicit_resolver(_TAG + "float", _EXPONENT, list("-+.0123456789"))
 
 
 class _QuotingDumper(_Dumper):
-    def represent_text(self, text: str) -> yaml.ScalarNode:
-        """Writes line breaks as escapes."""
-        return self.represent_scalar(_TAG + "str", text, style='"' if "\n" in text else None)
-
-
-_QuotingDumper.add_representer(str, _QuotingDumper.represent_text)
+    line_break_style = '"'
 
 
 def _error(problem: str, node: Any) -> yaml.MarkedYAMLError:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from gvm_api.errors import SpecError, SpecProblem
-from gvm_host.model_folder import ADAPTER_CONFIG, MERGE_BY_HAND
+from gvm_host.model_folder import ADAPTER_CONFIG, MERGE_BY_HAND, model_error
 
 _CONVERT = "save it as plain LoRA, with PEFT's save_pretrained(FOLDER, path_initial_model_for_weight_conversion=...)"
 
@@ -53,7 +53,7 @@ def effective_alpha(config: Mapping[str, Any]) -> float:
 def refusal(folder: str, config: Mapping[str, Any], fields: Iterable[str], reason: str, fix: str) -> SpecError:
     """The error that names these fields with their values."""
     settings = " and ".join(f"{name}: {str(config[name])[:200]}" for name in fields)
-    return SpecError("spec.model.path", f"the adapter in {folder!r} has {settings}, {reason}", fix)
+    return model_error(f"the adapter in {folder!r} has {settings}, {reason}", fix)
 
 
 def plain_name(tensor: str) -> str:
@@ -81,7 +81,7 @@ def check_fields(folder: str, config: Mapping[str, Any], tensors: Iterable[str])
         raise refusal(folder, config, ["lora_alpha"], "so it has no effect and cannot learn", fix)
     if others:
         reason = f"the adapter in {folder!r} has {min(others)}, but target_modules can only be inner linear layers"
-        raise SpecError("spec.model.path", f"{reason}, and no whole weights can be replaced", MERGE_BY_HAND)
+        raise model_error(f"{reason}, and no whole weights can be replaced", MERGE_BY_HAND)
     return [
         SpecProblem(
             "spec.model.path",

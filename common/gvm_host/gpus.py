@@ -26,4 +26,4 @@ def software() -> str:
 
 
 def _is_local() -> bool:
-    return os.environ.get(env.HOST) == "127.0.0.1"
+    return os.environ.get(env.HOST) == env.LOOPBACK

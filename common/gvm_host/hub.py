@@ -12,12 +12,11 @@ from fnmatch import fnmatch
 from itertools import product
 from pathlib import Path
 
-from gvm_api.errors import SpecError
 from gvm_api.outages import Outage, OutageError, as_transient
 from gvm_api.outages.errors import with_causes
 from gvm_api.outages.policy import FIRST_CONTACT_SECONDS
 from gvm_host.hub_cache import cache_for, caches, snapshots
-from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, check_model_files
+from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, check_model_files, model_error
 
 logger = logging.getLogger(__name__)
 
@@ -29,6 +28,7 @@ _SETTINGS = ("*.json", "*.jinja", "*.txt", "*.model", "*.model.v*", "*.tiktoken"
 _WEIGHTS = ("model*.safetensors", "*.safetensors", "pytorch_model*.bin", "adapter_model.bin")
 """Patterns of weight files. Only the first that matches is used, because many repositories have several formats."""
 _REFUSED = (400, 401, 403, 404)
+_READ_ONLY = (errno.EROFS, errno.EACCES)
 
 
 def download(repository: str, revision: str | None, *, with_weights: bool = True, outage: Outage | None = None) -> Path:
@@ -53,8 +53,7 @@ def download(repository: str, revision: str | None, *, with_weights: bool = True
                 outage.end()  # a download may take longer than the deadline, which counts from its last progress
             if not _is_refusal(error):
                 raise ConnectionError(f"downloading {repository} failed with {cause}") from error
-            raise SpecError(
-                "spec.model.path",
+            raise model_error(
                 f"cannot read a model from {repository!r}{f' at {revision}' if revision else ''}",
                 "give a directory that exists where the job runs, or a hub ID such as org/name, and HF_TOKEN if the "
                 f"model is private or gated ({cause})",
@@ -105,7 +104,7 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
         try:
             folder = Path(snapshot_download(repository, revision=revision, allow_patterns=names, cache_dir=cache))
         except OSError as error:
-            if not _is_read_only(error) or (cached := _cached_folder(repository, revision)) is None:
+            if error.errno not in _READ_ONLY or (cached := _cached_folder(repository, revision)) is None:
                 raise
             return cached
         if missing := [name for name in names if not (folder / name).is_file()]:
@@ -117,9 +116,8 @@ def _needed_files(files: Sequence[str]) -> tuple[list[str], list[str]]:
     """The small files of a repository, and its weights in one format."""
     candidates = [name for name in files if "/" not in name or name.startswith("additional_chat_templates/")]
     formats = ([name for name in candidates if fnmatch(name, pattern)] for pattern in _WEIGHTS)
-    return [name for name in candidates if any(fnmatch(name, pattern) for pattern in _SETTINGS)], next(
-        filter(None, formats), []
-    )
+    settings = [name for name in candidates if any(fnmatch(name, pattern) for pattern in _SETTINGS)]
+    return settings, next(filter(None, formats), [])
 
 
 def _cached_folder(repository: str, revision: str | None) -> Path | None:
@@ -138,10 +136,6 @@ def _cached_folder(repository: str, revision: str | None) -> Path | None:
 
 def _num_cached_files(repository: str) -> int:
     return sum(len(list(snapshots(cache, repository).glob("*/*"))) for cache in caches())
-
-
-def _is_read_only(error: OSError) -> bool:
-    return error.errno in (errno.EROFS, errno.EACCES)
 
 
 def _is_refusal(error: BaseException) -> bool:

@@ -109,18 +109,11 @@ def _tensors(file: Path) -> list[_Tensor]:
         entries = {name: entry for name, entry in json.loads(text).items() if name != "__metadata__"}
     except ValueError:
         return [_Tensor(file.name, file, 0, file.stat().st_size)]
-    return [
-        _Tensor(
-            f"{name} {entry['dtype']} {entry['shape']}",
-            file,
-            8 + length + start,
-            end - start,
-            name,
-            math.prod(entry["shape"]),
-        )
-        for name, entry in entries.items()
-        for start, end in [entry["data_offsets"]]
-    ]
+    tensors = []
+    for name, entry in entries.items():
+        (start, end), description = entry["data_offsets"], f"{name} {entry['dtype']} {entry['shape']}"
+        tensors.append(_Tensor(description, file, 8 + length + start, end - start, name, math.prod(entry["shape"])))
+    return tensors
 
 
 def _digest(tensor: _Tensor, *, num_blocks: int) -> bytes:

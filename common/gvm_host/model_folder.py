@@ -22,10 +22,16 @@ MERGE_BY_HAND = (
 VERL_ADAPTER = "lora_adapter"
 """The subfolder in which verl saves an adapter. Its model merger puts the unchanged model around it."""
 
+_NAME_THE_BASE = f"set base_model_name_or_path in its {ADAPTER_CONFIG} to the model's directory or hub ID"
 _SHARD = re.compile(r'"([^"/]+\.safetensors)"')
 _FORCES_LENGTH = "VLLM_ALLOW_LONG_MAX_MODEL_LEN"
 _POSITIONS = ("max_position_embeddings", "n_positions")
 _HUB_ID = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*", re.ASCII)
+
+
+def model_error(reason: str, fix: str) -> SpecError:
+    """The error about `model.path`."""
+    return SpecError("spec.model.path", reason, fix)
 
 
 def check_folder(path: str) -> None:
@@ -37,20 +43,17 @@ def check_folder(path: str) -> None:
     if is_hub_id(path) or Path(mounted_path(path)).is_dir():
         return
     if is_in_code(path) and env.CODE_DIR in os.environ:
-        raise SpecError(
-            "spec.model.path",
+        raise model_error(
             f"{path!r} is below code.path, but the job's code has no such directory",
             "copy it to code.volume with gvm upload",
         )
     if JobModel.named_by(path):
-        raise SpecError(
-            "spec.model.path",
+        raise model_error(
             f"{path!r} names the model of a job in a cluster, which this command cannot read",
             "give a copy of that model, as gvm export writes it, or the model that the job started from",
         )
     problem = "is not a directory" if Path(path).exists() else "does not exist"
-    raise SpecError(
-        "spec.model.path",
+    raise model_error(
         f"{path!r} {problem} (looked for {Path(path).absolute()})",
         "give a model's directory, as seen from where the job runs, or a hub ID such as org/name",
     )
@@ -77,7 +80,7 @@ def ambiguous_model(spec: JobSpec) -> SpecError | None:
     if relative_to(path, code.path) is None or not Path(os.environ.get(env.CODE_DIR, "."), path).is_dir():
         return None
     reason = f"{path!r} is a folder in code.path, but a cluster takes it for a hub ID"
-    return SpecError("spec.model.path", reason, f"write ./{path}")
+    return model_error(reason, f"write ./{path}")
 
 
 def is_adapter(folder: str) -> bool:
@@ -105,11 +108,7 @@ def base_of(folder: str) -> tuple[str, str | None] | None:
     config = read_adapter_config(folder)
     base = config["base_model_name_or_path"]
     if not (is_hub_id(base) or Path(mounted_path(base), "config.json").is_file()):
-        raise SpecError(
-            "spec.model.path",
-            f"{folder!r} is an adapter for {base!r}, which is not a model",
-            f"set base_model_name_or_path in its {ADAPTER_CONFIG} to the model's directory or hub ID",
-        )
+        raise model_error(f"{folder!r} is an adapter for {base!r}, which is not a model", _NAME_THE_BASE)
     return base, config.get("revision")
 
 
@@ -123,26 +122,22 @@ def read_adapter_config(folder: str) -> dict[str, Any]:
     try:
         saved = json.loads(file.read_text(encoding="utf-8-sig"))
     except (OSError, ValueError) as error:
-        raise SpecError("spec.model.path", f"{file} cannot be read ({error})", "save the adapter again") from error
+        raise model_error(f"{file} cannot be read ({error})", "save the adapter again") from error
     config: dict[str, Any] = {"r": 8, "lora_alpha": 8}  # PEFT's defaults
     config.update(saved if isinstance(saved, dict) else {})
     base, place = config.get("base_model_name_or_path"), Path(folder).absolute()
     if not base and place.name == VERL_ADAPTER and (place.parent / "config.json").is_file():
         base = config["base_model_name_or_path"] = str(place.parent)
     if not (base and isinstance(base, str)):
-        raise SpecError(
-            "spec.model.path",
-            f"{folder!r} is an adapter without its model",
-            f"set base_model_name_or_path in its {ADAPTER_CONFIG} to the model's directory or hub ID",
-        )
+        raise model_error(f"{folder!r} is an adapter without its model", _NAME_THE_BASE)
     if (kind := config.get("peft_type")) != "LORA":
         reason = f"the adapter in {folder!r} has peft_type: {kind}, but only plain LoRA is supported"
-        raise SpecError("spec.model.path", reason, MERGE_BY_HAND)
+        raise model_error(reason, MERGE_BY_HAND)
     for name in ("r", "lora_alpha"):
         value = config[name]
         if not (isinstance(value, int | float) and math.isfinite(value)) or (name == "r" and value < 1):
             reason = f"the adapter in {folder!r} has {name}: {value!r}"
-            raise SpecError("spec.model.path", reason, f"set it in {ADAPTER_CONFIG} to the number from its training")
+            raise model_error(reason, f"set it in {ADAPTER_CONFIG} to the number from its training")
     return config
 
 
@@ -156,15 +151,15 @@ def check_model_files(folder: str) -> None:
     weights = [file for file in files.values() if file.suffix in (".safetensors", ".bin")]
     fix = "give the folder to which save_pretrained wrote both the model and its tokenizer"
     if not weights:
-        raise SpecError("spec.model.path", f"{folder!r} has no weights (*.safetensors or *.bin)", fix)
+        raise model_error(f"{folder!r} has no weights (*.safetensors or *.bin)", fix)
     if not (has_tokenizer(folder) or is_adapter(folder)):
-        raise SpecError("spec.model.path", f"{folder!r} has no tokenizer (such as tokenizer.json)", fix)
+        raise model_error(f"{folder!r} has no tokenizer (such as tokenizer.json)", fix)
     if index := files.get("model.safetensors.index.json"):
         missing = sorted(set(_SHARD.findall(index.read_text(errors="replace"))) - files.keys())
         if missing and "model.safetensors" not in files:
-            raise SpecError("spec.model.path", f"{folder!r} lacks {missing[0]}", "download or copy the model again")
+            raise model_error(f"{folder!r} lacks {missing[0]}", "download or copy the model again")
     if all(_is_pointer(file) for file in weights):
-        raise SpecError("spec.model.path", f"{weights[0]} is a Git LFS pointer, not the weights", "run git lfs pull")
+        raise model_error(f"{weights[0]} is a Git LFS pointer, not the weights", "run git lfs pull")
 
 
 def _is_pointer(file: Path) -> bool:
@@ -175,11 +170,7 @@ def check_teacher_config(spec: JobSpec, configuration: Mapping[str, Any]) -> Non
     """Raise ValueError unless the learner can score the job's sequences with the teacher that has this config.json."""
     assert spec.teacher_model is not None
     if configuration.get("quantization_config"):
-        raise SpecError(
-            "spec.model.path",
-            f"{spec.teacher_model.path!r} is quantised",
-            "serve it with vLLM, and give its url instead",
-        )
+        raise model_error(f"{spec.teacher_model.path!r} is quantised", "serve it with vLLM, and give its url instead")
     rollout = spec.rollout.model_copy(update={"engine_args": {}})
     as_teacher = {"model": spec.teacher_model, "rollout": rollout, "evaluation": EvaluationSpec()}
     check_positions(spec.model_copy(update=as_teacher), configuration)

@@ -47,7 +47,6 @@ def locate(
     """Find the model's files, and download those that are on the hub.
 
     Args:
-        model: the job's model.
         with_weights: false downloads only configuration and tokenizer.
         commits: recorded commits to use in place of branches and tags, by hub ID.
         outage: see `hub.download`.

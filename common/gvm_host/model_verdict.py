@@ -14,7 +14,7 @@ from typing import Any
 from gvm_api import resolved
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, ModelSpec
-from gvm_host.model_folder import ADAPTER_CONFIG, base_of
+from gvm_host.model_folder import ADAPTER_CONFIG, base_of, model_error
 
 TABLE = Path(__file__).with_name("architectures.json")
 OTHER_CODE = frozenset({"hf-overrides", "model-impl"})
@@ -66,7 +66,8 @@ def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None 
     Raises:
         ValueError: no job can train it, or `job` cannot. The message names field, cause and fix.
     """
-    _check_head(model, config)
+    if lacks_head(config):
+        raise not_causal(model, architecture_of(config))
     _check_unquantised(model, config)
     kind = str(config.get("model_type"))
     verdict = verdicts().get(
@@ -80,7 +81,7 @@ def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None 
         verdict = ModelSupport(model_type=kind, untried=difference)
     if verdict.is_refused:
         reason = f"{kind} models cannot be trained, because {verdict.all_weights}"
-        raise SpecError(_FIELD, reason, "choose one of the types that docs/models.md lists")
+        raise model_error(reason, "choose one of the types that docs/models.md lists")
     if job is not None:
         _check_way(job, verdict)
         _check_cpu_kernels(job, config)
@@ -96,7 +97,7 @@ def verdicts() -> dict[str, ModelSupport]:
 def not_causal(model: ModelSpec, kind: str) -> SpecError:
     """The error for a model that vLLM may serve, but not sample from, such as a reward or an embedding model."""
     reason = f"{model.path!r} is not a causal language model but of the type {kind}"
-    return SpecError(_FIELD, reason, "give one that continues a text, such as Qwen/Qwen2.5-0.5B-Instruct")
+    return model_error(reason, "give one that continues a text, such as Qwen/Qwen2.5-0.5B-Instruct")
 
 
 def lacks_head(config: Mapping[str, Any]) -> bool:
@@ -121,11 +122,6 @@ def _difference_from_trial(job: JobSpec, verdict: ModelSupport) -> str:
     return ""
 
 
-def _check_head(model: ModelSpec, config: Mapping[str, Any]) -> None:
-    if lacks_head(config):
-        raise not_causal(model, architecture_of(config))
-
-
 def _check_unquantised(model: ModelSpec, config: Mapping[str, Any]) -> None:
     path, text = model.path, config.get("text_config")
     quantised = config.get("quantization_config") or (isinstance(text, dict) and text.get("quantization_config"))
@@ -133,15 +129,13 @@ def _check_unquantised(model: ModelSpec, config: Mapping[str, Any]) -> None:
         return
     if base := base_of(path):
         original = _QUANTISED.sub("", base[0])
-        raise SpecError(
-            _FIELD,
+        raise model_error(
             f"the adapter in {path!r} belongs to {base[0]!r}, which is quantised, and such weights cannot be used",
             f"set base_model_name_or_path in its {ADAPTER_CONFIG} to that model in bfloat16"
             + (f", probably {original}" if original != base[0] else ""),
         )
     original, method = _QUANTISED.sub("", path), isinstance(quantised, dict) and quantised.get("quant_method")
-    raise SpecError(
-        _FIELD,
+    raise model_error(
         f"{path!r} is quantised ({method or 'quantization_config'}), and such weights cannot be trained",
         "give the model in bfloat16" + (f", probably {original}" if original != path else ""),
     )
@@ -155,9 +149,7 @@ def _check_way(job: JobSpec, verdict: ModelSupport) -> None:
         raise SpecError("spec.model.lora", reason, "remove it, to train all weights")
     if not job.syncs_adapter and verdict.all_weights:
         reason = f"the weights of {models} cannot be sent to the servers, because {verdict.all_weights}"
-        raise SpecError(
-            _FIELD, reason, "set model.lora to train an adapter, with weightSync.backend http or filesystem"
-        )
+        raise model_error(reason, "set model.lora to train an adapter, with weightSync.backend http or filesystem")
     if job.weight_sync.backend == "nccl" and verdict.nccl:
         reason = f"the weights of {models} cannot be sent one at a time, because {verdict.nccl}"
         raise SpecError("spec.weightSync.backend", reason, "set http or filesystem")
@@ -168,14 +160,13 @@ def _check_cpu_kernels(job: JobSpec, config: Mapping[str, Any]) -> None:
         return
     has_experts = "moe" in (config.get("layers_block_type") or ()) or "E" in str(config.get("hybrid_override_pattern"))
     if config.get("model_type") == "nemotron_h" and has_experts:
-        raise SpecError(
-            _FIELD,
+        raise model_error(
             f"{job.model.path!r} is a Nemotron-H with experts, for which vLLM has no kernel on CPUs",
             "give the servers a GPU, or choose a model without experts",
         )
     if str(config.get("model_type")).startswith("qwen4"):
         reason = f"{job.model.path!r} is a Qwen4, for which vLLM has no kernels on CPUs"
-        raise SpecError(_FIELD, reason, "give the servers a GPU, or choose another model")
+        raise model_error(reason, "give the servers a GPU, or choose another model")
     if needs_bfloat16_on_cpus(config) and resolved.dtype(job.model, on_gpu=False) != "bfloat16":
         raise SpecError(
             "spec.model.dtype",

@@ -4,6 +4,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from gvm_api.wording import shortened
+
 _COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
 _PROCESS = re.compile(r"(\([\w-]+ pid=\d+\)|\[rank\d+\]:) ?")
 """vLLM starts each line with the name of the process, torch with the rank."""
@@ -56,7 +58,7 @@ def root_cause(log_tail: str, *, limit: int = 300) -> str:
         named,
     ):
         if errors:
-            return _truncate(errors[-1], limit)
+            return shortened(errors[-1], limit)
     return ""
 
 
@@ -68,13 +70,7 @@ def is_consequence(line: str) -> bool:
 def last_line(log_tail: str, *, limit: int = 300) -> str:
     """The last line of a log that is not empty."""
     lines = [text for line in log_tail.splitlines() if (text := _parse_line(line).text.strip())]
-    return _truncate(lines[-1], limit) if lines else ""
-
-
-def _truncate(text: str, limit: int) -> str:
-    """The beginning of a message, which names the problem."""
-    line = " ".join(text.split())
-    return line if len(line) <= limit else f"{line[: limit - 1]}…"
+    return shortened(lines[-1], limit) if lines else ""
 
 
 def _parse_line(text: str) -> _Line:

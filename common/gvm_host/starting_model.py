@@ -4,11 +4,11 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecProblem
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_host.adapter_fields import check_fields
 from gvm_host.model_fingerprint import tensor_names, tensors_differ, weights_fingerprint
-from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, is_adapter, read_adapter_config
+from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, is_adapter, model_error, read_adapter_config
 
 _FIELD = "spec.model.path"
 
@@ -30,19 +30,18 @@ def check_start(folder: str, *, is_teacher: bool = False) -> list[SpecProblem]:
     if adapter := next((place for place in places if (place / ADAPTER_CONFIG).is_file()), None):
         reason, fix = f"the adapter in {str(adapter)!r} would be left out", "give that folder to start from it"
         if not (path / "config.json").is_file() or _belongs_to(adapter, path):
-            raise SpecError(_FIELD, reason, f"{fix}, or move it away")
+            raise model_error(reason, f"{fix}, or move it away")
         return [SpecProblem(_FIELD, f"unless it is already merged, {reason}", fix)]
     has_shards = any(any(place.parent.glob("model_world_size_*.pt")) for place in places)
     if has_shards and not (path / "config.json").is_file():
-        raise SpecError(_FIELD, f"{folder!r} is a checkpoint of verl", "convert it with verl.model_merger")
+        raise model_error(f"{folder!r} is a checkpoint of verl", "convert it with verl.model_merger")
     return []
 
 
 def _check_unmixed(folder: Path) -> None:
     """transformers would add an adapter that lies among a model's files, and vLLM would not."""
     if (folder / ADAPTER_CONFIG).is_file() and (folder / "config.json").is_file():
-        raise SpecError(
-            _FIELD,
+        raise model_error(
             f"{str(folder)!r} has both a model and an adapter ({ADAPTER_CONFIG})",
             "move the files adapter_* to another folder, and give that one unless the adapter is already merged",
         )

@@ -5,7 +5,7 @@ from typing import Any
 from pydantic import Field
 
 from gvm_allocator.live.run_phase import RunPhase
-from gvm_api.base import Contract, Count
+from gvm_api.base import UNSET, Contract, Count
 from gvm_api.progress import Progress
 from gvm_runs.display.traits import Trait
 from gvm_runs.figures.derived import Derived
@@ -144,13 +144,13 @@ class SamplesView(Contract):
     samples: tuple[dict[str, Any], ...]
     """With the keys of latest_samples.json."""
 
-    num_samples: Count | None = Field(default=None, exclude_if=lambda num: num is None)
+    num_samples: Count | None = UNSET
     """Number of all samples of the iteration."""
 
     reward_histogram: tuple[tuple[str, Count], ...] = Field(default=(), exclude_if=lambda bins: not bins)
     """How many of all samples got each reward, or one in each range."""
 
-    reward_bars: Bars | None = Field(default=None, exclude_if=lambda bars: bars is None)
+    reward_bars: Bars | None = UNSET
     """Where to draw them."""
 
 

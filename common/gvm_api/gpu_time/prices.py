@@ -40,8 +40,7 @@ def priced_gpu(spec: JobSpec, size: ModelSize) -> Gpu:
 def gpu_seconds(spec: JobSpec, size: ModelSize, speed: Speed, *, gpu_memory: int) -> GpuSeconds:
     """The times at the lengths that `gvm plan` assumes, without the learner's traffic and offloading."""
     prompt, response = assumed_lengths(spec)
-    allocation, rollout = spec.allocation, spec.rollout
-    num_samples = spec.algorithm.prompts_per_iteration * allocation.samples_per_prompt
+    rollout, num_samples = spec.rollout, spec.batch_size
 
     def forward(length: int) -> TokenWork:
         return TokenWork(

@@ -48,11 +48,8 @@ class SamplingTime:
         In a period P, the work W that grows with the batch leaves P − W for steps. An iteration needs S for its steps,
         which so take S P / (P − W), and must be drawn and trained within lead + 1 periods.
         """
-        work, steps, num_open = (
-            self.cache + self.arithmetic + self.prefill + self.rereading,
-            self.steps + self.tail,
-            lead + 1,
-        )
+        work = self.cache + self.arithmetic + self.prefill + self.rereading
+        steps, num_open = self.steps + self.tail, lead + 1
         half = (num_open * work + learner_seconds + steps) / (2 * num_open)
         return max(work + self.steps, half + math.sqrt(half**2 - learner_seconds * work / num_open))
 
@@ -71,8 +68,6 @@ def sampling_time(
     """Steps with as many sequences as fit, and then steps for ever fewer, until the longest response has ended.
 
     Args:
-        spec: the job's spec.
-        size: the model's sizes.
         server: the memory on each GPU of a server.
         speed: that of each GPU.
         prompt_token: a forward pass over a token of a prompt. Only its arithmetic counts, because vLLM fuses the rest.

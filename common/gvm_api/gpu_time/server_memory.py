@@ -91,7 +91,6 @@ def memory_with_options(
 
     Args:
         options: vLLM's options, by their names on its command line.
-        size: the model's sizes.
         longest: tokens of the longest sequence.
         concurrency: responses at once. None: as the GPU and the cache allow.
         value_bytes: size of a weight, and of a cached value unless kv-cache-dtype says otherwise.

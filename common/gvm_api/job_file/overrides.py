@@ -38,13 +38,9 @@ def override_warnings(overrides: Sequence[str]) -> Iterator[SpecProblem]:
         if text == "None":
             yield SpecProblem(f"--set {path}", "None is taken as text; write null to unset the field")
         if escape := next(filter(None, map(_ESCAPE.search, _texts(path, text))), None):
-            yield (
-                SpecProblem(
-                    f"--set {path}",
-                    f"{escape[0]} stays a backslash and a letter; for the character itself, write "
-                    f"[\"{escape[0]}\"] in a list, or $'{escape[0]}' in the shell for a text field",
-                )
-            )
+            fix = f"write [\"{escape[0]}\"] in a list, or $'{escape[0]}' in the shell for a text field"
+            reason = f"{escape[0]} stays a backslash and a letter; for the character itself, {fix}"
+            yield SpecProblem(f"--set {path}", reason)
 
 
 def _texts(path: str, text: str) -> list[str]:

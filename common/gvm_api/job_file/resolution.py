@@ -49,8 +49,9 @@ def resolve(written: GVMTrainingJob, record: GVMTrainingJob | None) -> GVMTraini
         return written
     before = record.spec
     spec = _keeping(written.spec, before, "", None)
-    batch = before.algorithm.prompts_per_iteration * before.allocation.samples_per_prompt
-    if before.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(batch):
+    if before.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(
+        before.batch_size
+    ):
         spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
     if not before.allocation.has_two_stages:  # without an effect, and gvm_auto has recorded another default
         spec = _taking(spec, before, "allocation.measureVariance")

@@ -47,13 +47,12 @@ def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[SpecProblem]:
     small = fitted(spec, max_prompts)
     if _keeps_batch(spec, small):
         return []
-    batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
     is_scaled = not is_stated(spec, "learner.learningRate") and update_growth(spec) > 1
     warning = SpecProblem(
         "spec.dataset",
         f"has only {counted(max_prompts, 'prompt')} for an iteration, {_batch_change(spec, small)}",
         "add data, or set algorithm.samplesPerIteration to the smaller number",
-        is_proved=is_scaled and 2 * small.algorithm.prompts_per_iteration * small.allocation.samples_per_prompt < batch,
+        is_proved=is_scaled and 2 * small.batch_size < spec.batch_size,
     )
     return [warning, *idle_updates(small)]
 
@@ -105,14 +104,12 @@ def _num_groups(spec: JobSpec) -> int:
 
 
 def _batch(spec: JobSpec) -> str:
-    allocation, num_prompts = spec.allocation, spec.algorithm.prompts_per_iteration
-    return counted(max(math.floor(round(num_prompts * allocation.samples_per_prompt, 6)), 1), "sample")
+    return counted(max(math.floor(round(spec.batch_size, 6)), 1), "sample")
 
 
 def _keeps_batch(before: JobSpec, after: JobSpec) -> bool:
     """Rounding `samplesPerPrompt` up may add a few samples."""
-    old, new = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in (before, after))
-    return _batch(before) == _batch(after) or new > old
+    return _batch(before) == _batch(after) or after.batch_size > before.batch_size
 
 
 def _batch_change(before: JobSpec, after: JobSpec) -> str:

@@ -66,12 +66,8 @@ def _groups_of_one(spec: JobSpec) -> Iterator[SpecProblem]:
 def _tight_clip(spec: JobSpec) -> Iterator[SpecProblem]:
     """A limit that was meant for a loss that averages over the whole response limit."""
     allocation, limit = spec.allocation, spec.learner.max_grad_norm
-    if not allocation.selects and spec.algorithm.weighting != "token_mean":
-        return
-    if 0 < limit < _TIGHT_CLIP:
-        cause = "algorithm.weights token_mean"
-        if allocation.selects:
-            cause = f"allocation.policy {allocation.policy}"
+    if (allocation.selects or spec.algorithm.weighting == "token_mean") and 0 < limit < _TIGHT_CLIP:
+        cause = f"allocation.policy {allocation.policy}" if allocation.selects else "algorithm.weights token_mean"
         yield SpecProblem(
             "spec.learner.maxGradNorm",
             f"{limit:g} clips {1 / limit:.2g} times as tightly as TRL's default, because the loss already has TRL's "

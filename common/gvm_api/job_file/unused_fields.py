@@ -5,6 +5,7 @@ Fields that only a cluster uses, such as nodeSelector, do not count, because the
 
 import re
 from collections.abc import Iterator
+from functools import partial
 from typing import Any, NamedTuple
 
 from pydantic import BaseModel
@@ -17,9 +18,11 @@ from gvm_api.spec import JobSpec, PodSpec
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse alpha beta gradNorm measureVariance"
 _OF_FIXED_RATES = "prior.accepted prior.rejected discount memory"
+_COMPARING = ["exact", "math"]
+_OF_TYPES = {"retries": ["http"], "signature": ["python"], "requireOrder": _COMPARING, "ignore": _COMPARING}
 
 
-class _UnusedFields(NamedTuple):
+class _Unused(NamedTuple):
     section: str
     names: str
     why: str
@@ -30,9 +33,7 @@ class _UnusedFields(NamedTuple):
 def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[SpecProblem]:
     """One warning for each group of fields that have no effect for the same reason.
 
-    Args:
-        spec: the job's spec.
-        written: the same as the user wrote it. If all defaults are written out, only other values count as set.
+    `written` is the spec as the user wrote it. If all defaults are written out, only other values count as set.
     """
     unreported = set(_set_paths(spec, written, has_defaults=is_filled_in(written)))
     warnings: list[SpecProblem] = []
@@ -63,13 +64,10 @@ def _set_paths(value: Any, written: Any, *, has_defaults: bool) -> Iterator[str]
             yield from (str(field.alias), *inner)
 
 
-def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
+def _allocation(spec: JobSpec) -> Iterator[_Unused]:
     allocation = spec.allocation
     policy = allocation.policy
-
-    def unused(names: str, why: str) -> _UnusedFields:
-        return _UnusedFields("allocation", names, why)
-
+    unused = partial(_Unused, "allocation")
     if allocation.is_installed:
         return  # it can read every field
     yield unused("groupSize", f"with policy {policy}, only with a policy of your own")
@@ -104,82 +102,73 @@ def _paper(spec: JobSpec) -> Iterator[tuple[str, str]]:
         yield "prior.source", "with policy gvm_paper, which predicts no acceptance rates"
 
 
-def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
+def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     algorithm = spec.algorithm
     name = "grpo" if algorithm.teacher or "loss" in algorithm.own_functions else algorithm.name  # as far as it clips
     if not algorithm.trains_on_reward:
-        yield _UnusedFields("algorithm", "name advantage", "with rewardWeight 0")
+        yield _Unused("algorithm", "name advantage", "with rewardWeight 0")
     if algorithm.teacher is not None:
         source_field, unused = ("url", "revision") if algorithm.teacher.url else ("path", "model")
-        yield _UnusedFields("algorithm.teacher", unused, f"next to {source_field}")
+        yield _Unused("algorithm.teacher", unused, f"next to {source_field}")
     if "loss" in algorithm.own_functions:
-        yield _UnusedFields("algorithm", "dualClip", "with a loss of your own")
+        yield _Unused("algorithm", "dualClip", "with a loss of your own")
     if algorithm.loss == "cispo":
-        yield _UnusedFields("algorithm", "clipLow clipHigh dualClip", "with loss cispo", "its only bound is cispoCap")
+        yield _Unused("algorithm", "clipLow clipHigh dualClip", "with loss cispo", "its only bound is cispoCap")
     else:
-        yield _UnusedFields("algorithm", "cispoCap", f"with loss {algorithm.loss}, only with cispo")
+        yield _Unused("algorithm", "cispoCap", f"with loss {algorithm.loss}, only with cispo")
     if algorithm.loss in ("gspo", "dppo"):
-        yield _UnusedFields("algorithm", "dualClip", f"with loss {algorithm.loss}, which has no second bound")
+        yield _Unused("algorithm", "dualClip", f"with loss {algorithm.loss}, which has no second bound")
     if algorithm.weighting != algorithm.weights:
-        yield _UnusedFields("algorithm", "weights", f"with loss gspo, which reads it as {algorithm.weighting}")
+        yield _Unused("algorithm", "weights", f"with loss gspo, which reads it as {algorithm.weighting}")
     if name == "raft":
-        yield _UnusedFields(
-            "algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp"
-        )
+        yield _Unused("algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp")
     if name == "raftpp":
-        yield _UnusedFields("algorithm", "clipLow dualClip", "with raftpp, which has no negative advantages")
+        yield _Unused("algorithm", "clipLow dualClip", "with raftpp, which has no negative advantages")
     if name == "raft" and not algorithm.importance_cap:
-        yield _UnusedFields("algorithm", "oldLogprobs", "with raft and importanceCap 0, which use no importance ratio")
+        yield _Unused("algorithm", "oldLogprobs", "with raft and importanceCap 0, which use no importance ratio")
     if name != "raft" and algorithm.old_logprobs == "rollout" and algorithm.importance_cap:
         why = (
             f"with oldLogprobs rollout, because the clipped ratio of {algorithm.name} already corrects for the servers"
         )
-        yield _UnusedFields("algorithm", "importanceCap", why, "remove it, or set oldLogprobs: learner")
+        yield _Unused("algorithm", "importanceCap", why, "remove it, or set oldLogprobs: learner")
     if all(part.is_built_in for part in spec.reward.resolved_parts) and 0 < (spec.reward.accept_threshold or 1) < 1:
-        yield _UnusedFields("reward", "acceptThreshold", f"with type {spec.reward.type}, whose rewards are 0 or 1")
+        yield _Unused("reward", "acceptThreshold", f"with type {spec.reward.type}, whose rewards are 0 or 1")
     judges = {"reward": spec.reward} | {f"reward.parts.{at}": part for at, part in enumerate(spec.reward.parts)}
     for section, judge in judges.items():
-        yield _UnusedFields(section, "retries" if judge.type != "http" else "", "unless it is next to type http")
-        yield _UnusedFields(section, "signature" if judge.type != "python" else "", "unless it is next to type python")
-        is_ordered = judge.type in ("exact", "math")
-        yield _UnusedFields(section, "" if is_ordered else "requireOrder", "unless it is next to type exact or math")
-        is_compared = judge.type in ("exact", "math") and not (judge is spec.reward and spec.reward.parts)
-        yield _UnusedFields(section, "" if is_compared else "ignore", "unless it is next to type exact or math")
+        for field, types in _OF_TYPES.items():
+            if judge.type not in types or (field == "ignore" and judge is spec.reward and spec.reward.parts):
+                yield _Unused(section, field, f"unless it is next to type {' or '.join(types)}")
     if not spec.replays:
-        yield _UnusedFields("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
+        yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
     if not spec.evaluation.datasets:
         no_set = ("without an evaluation set", "add one to evaluation.datasets")
-        yield _UnusedFields("evaluation", "everyIterations", *no_set)
-        yield _UnusedFields("evaluation", "beforeTraining", *no_set)
-        yield _UnusedFields("storage", "keepBest" if spec.storage.keep_best and not spec.sft else "", *no_set)
+        yield _Unused("evaluation", "everyIterations", *no_set)
+        yield _Unused("evaluation", "beforeTraining", *no_set)
+        yield _Unused("storage", "keepBest" if spec.storage.keep_best and not spec.sft else "", *no_set)
     for index, data in enumerate(spec.evaluation.datasets):
         if data.temperature == 0:
             section = f"evaluation.datasets.{index}"
-            yield _UnusedFields(section, "topP topK", "at temperature 0", "set a temperature above 0")
+            yield _Unused(section, "topP topK", "at temperature 0", "set a temperature above 0")
 
 
-def _model(spec: JobSpec) -> Iterator[_UnusedFields]:
+def _model(spec: JobSpec) -> Iterator[_Unused]:
     if spec.environment is None:
-        yield _UnusedFields("model", "responseTemplate", "without an environment, whose tool calls it reads")
+        yield _Unused("model", "responseTemplate", "without an environment, whose tool calls it reads")
     if spec.model.path.startswith(("/", ".", "~")) or spec.model.path.count("/") > 1:
-        yield _UnusedFields("model", "revision", "for a directory, only for a hub ID")
+        yield _Unused("model", "revision", "for a directory, only for a hub ID")
     if not spec.dataset.use_chat_template:
-        yield _UnusedFields(
-            "model",
-            "chatTemplate chatTemplateKwargs",
-            "on training with dataset.useChatTemplate false",
-        )
+        yield _Unused("model", "chatTemplate chatTemplateKwargs", "on training with dataset.useChatTemplate false")
     sets = {f"evaluation.datasets.{index}": data for index, data in enumerate(spec.evaluation.datasets)}
     for section, data in {"dataset": spec.dataset, **sets}.items():
-        if data.path.lower().removesuffix(".gz").endswith((".jsonl", ".json", ".parquet", ".csv", ".tsv")):
-            yield _UnusedFields(section, "config", "for a single file")
+        if data.is_single_file:
+            yield _Unused(section, "config", "for a single file")
 
 
-def _unused_with_colocate(rollout: PodSpec, learner: PodSpec) -> Iterator[_UnusedFields]:
+def _unused_with_colocate(rollout: PodSpec, learner: PodSpec) -> Iterator[_Unused]:
     why = "with colocate, because in a cluster the servers run in the learner's pod"
     merged = ("resources", "env", "env_from", "volumes", "volume_mounts")
     differing = [name for name in PodSpec.model_fields if getattr(rollout, name) != getattr(learner, name)]
-    yield _UnusedFields(
+    yield _Unused(
         "rollout", " ".join(to_camel(name) for name in differing if name not in merged), why, "set that in spec.learner"
     )
     for name, key in (("volumes", "name"), ("volume_mounts", "mountPath")):
@@ -187,34 +176,32 @@ def _unused_with_colocate(rollout: PodSpec, learner: PodSpec) -> Iterator[_Unuse
         for entry in getattr(rollout, name):
             if learner_entries.get(entry[key], entry) != entry:
                 clash = f"for {entry[key]} {why}, which has its own"
-                yield _UnusedFields("rollout", to_camel(name), clash, f"choose another {key}")
+                yield _Unused("rollout", to_camel(name), clash, f"choose another {key}")
 
 
-def _roles(spec: JobSpec) -> Iterator[_UnusedFields]:
+def _roles(spec: JobSpec) -> Iterator[_Unused]:
     if spec.rollout.colocate:
         yield from _unused_with_colocate(spec.rollout, spec.learner)
     if "gradient_clipping" in spec.learner.deepspeed:
-        yield _UnusedFields("learner", "maxGradNorm", "next to deepspeed.gradient_clipping", "remove one of them")
+        yield _Unused("learner", "maxGradNorm", "next to deepspeed.gradient_clipping", "remove one of them")
     zero = spec.learner.deepspeed.get("zero_optimization")
     is_bfloat16 = resolved.dtype(spec.model, on_gpu=spec.learner.resources.num_gpus > 0) == "bfloat16"
     stage = resolved.zero_stage(spec.learner, is_bfloat16=is_bfloat16)
     if isinstance(zero, dict) and zero.get("stage", spec.learner.zero_stage) != spec.learner.zero_stage:
-        yield _UnusedFields("learner", "zeroStage", "next to deepspeed.zero_optimization.stage", "remove that")
+        yield _Unused("learner", "zeroStage", "next to deepspeed.zero_optimization.stage", "remove that")
     elif stage > max(1, spec.learner.zero_stage):
-        yield _UnusedFields("learner", "zeroStage", "below 2 in bfloat16, where stage 2 is used", "write zeroStage: 2")
+        yield _Unused("learner", "zeroStage", "below 2 in bfloat16, where stage 2 is used", "write zeroStage: 2")
     if spec.learner.reduce_once_per_update and stage > 1:
-        yield _UnusedFields("learner", "reduceOncePerUpdate", "with zeroStage 3, or with a single process")
+        yield _Unused("learner", "reduceOncePerUpdate", "with zeroStage 3, or with a single process")
     if spec.learner.warmup_steps >= spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration > 0:
-        yield _UnusedFields(
-            "learner", "learningRateSchedule", "because the run ends during the warm-up", "lower warmupSteps"
-        )
+        yield _Unused("learner", "learningRateSchedule", "because the run ends during the warm-up", "lower warmupSteps")
 
 
-def _storage(spec: JobSpec) -> Iterator[_UnusedFields]:
+def _storage(spec: JobSpec) -> Iterator[_Unused]:
     if spec.weight_sync.backend != "http":
-        yield _UnusedFields("weightSync", "medium", f"with backend {spec.weight_sync.backend}, only with http")
+        yield _Unused("weightSync", "medium", f"with backend {spec.weight_sync.backend}, only with http")
     claim_fields = "size storageClassName claimRetentionPolicy"
     if spec.storage.volume:
-        yield _UnusedFields("storage", f"{claim_fields} accessModes", "next to volume, which needs no claim")
+        yield _Unused("storage", f"{claim_fields} accessModes", "next to volume, which needs no claim")
     if spec.storage.existing_claim is not None:
-        yield _UnusedFields("storage", claim_fields, "next to existingClaim, which is used as it is")
+        yield _Unused("storage", claim_fields, "next to existingClaim, which is used as it is")

@@ -12,8 +12,9 @@ def refusals(spec: Any) -> list[SpecError]:
     return [row.refusal(spec) for row in table.RETIRED if row.matters_in(spec)] + staleness.refusals(spec)
 
 
-def leftovers(spec: Any) -> list[SpecProblem]:
-    """A warning for each retired field that is harmless."""
+def leftovers(manifest: dict[str, Any], written: Any) -> list[SpecProblem]:
+    """A warning for each retired field that is harmless. An API server may have added those that are not `written`."""
+    spec = written if "uid" in manifest.get("metadata", {}) else manifest["spec"]
     rows = (row for row in table.RETIRED if row.value_in(spec) is not None and not row.matters_in(spec))
     return [SpecProblem(f"spec.{row.path}", "is retired, and has no effect", "remove it") for row in rows]
 

@@ -2,14 +2,14 @@
 
 from gvm_api.spec.allocation import AllocationSpec, GradNormSpec, PriorSpec
 from gvm_api.spec.data import DatasetSpec, DataSpec, EvaluationDataset, EvaluationSpec
-from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpec, Metadata
+from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpec
 from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.model import LoraSpec, ModelSpec
-from gvm_api.spec.pods import PodSpec, ResourcesSpec
+from gvm_api.spec.pods import PodSpec
 from gvm_api.spec.policies import BUILT_IN, Family
 from gvm_api.spec.reward import RewardSpec
-from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
-from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
+from gvm_api.spec.roles import LearnerSpec, RolloutSpec
+from gvm_api.spec.running import WeightSyncSpec
 from gvm_api.spec.sft import SftSpec
 from gvm_api.spec.training import MAX_PROMPTS, AlgorithmName, AlgorithmSpec
 
@@ -22,7 +22,6 @@ __all__ = [
     "AlgorithmName",
     "AlgorithmSpec",
     "AllocationSpec",
-    "AllocatorSpec",
     "DataSpec",
     "DatasetSpec",
     "EvaluationDataset",
@@ -34,15 +33,11 @@ __all__ = [
     "KnownRatesSpec",
     "LearnerSpec",
     "LoraSpec",
-    "Metadata",
     "ModelSpec",
     "PodSpec",
     "PriorSpec",
-    "ResourcesSpec",
     "RewardSpec",
     "RolloutSpec",
-    "RunPolicySpec",
     "SftSpec",
-    "StorageSpec",
     "WeightSyncSpec",
 ]

@@ -14,7 +14,6 @@ EvaluationMetric = Literal["accuracy", "reward"]
 PartNames = Annotated[tuple[Label, ...], Field(max_length=16)]
 _OPEN: Any = Field(default_factory=str, exclude_if=lambda text: not text)
 """Default of a text that the data decides. It is not written out before that."""
-_FILES = (".jsonl", ".json", ".parquet", ".csv", ".tsv")
 
 
 class DataSpec(SpecPart):
@@ -48,6 +47,11 @@ class DataSpec(SpecPart):
 
     limit: Learning[Annotated[int, Field(ge=1)] | None] = None
     """Number of rows to use, from the first one. Unset: all rows."""
+
+    @property
+    def is_single_file(self) -> bool:
+        """Whether `path` names one file, which has neither splits nor configurations."""
+        return self.path.lower().removesuffix(".gz").endswith((".jsonl", ".json", ".parquet", ".csv", ".tsv"))
 
 
 class DataSource(SpecPart):
@@ -205,7 +209,7 @@ class EvaluationDataset(DataSpec):
 
     def model_post_init(self, _context: Any, /) -> None:
         """A single file has no split to choose."""
-        if not self.split and self.path.lower().removesuffix(".gz").endswith(_FILES):
+        if not self.split and self.is_single_file:
             self.__dict__["split"] = "train"
 
     @property

@@ -76,16 +76,12 @@ def _prompts_per_iteration(spec: JobSpec) -> int:
     return min(max(math.ceil(round(num_samples / spec.allocation.samples_per_prompt, 6)), 1), MAX_PROMPTS)
 
 
-def _batch(spec: JobSpec) -> float:
-    return spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
-
-
 def _tuned_batch(spec: JobSpec) -> int:
     return updates.TUNED_BATCH_ON_GPUS if _on_gpus(spec) else updates.TUNED_BATCH_ON_CPUS
 
 
 def _updates(spec: JobSpec) -> int:
-    algorithm, num_samples = spec.algorithm, _batch(spec)
+    algorithm, num_samples = spec.algorithm, spec.batch_size
     for_small_batch = min(2, 2 * num_samples // _tuned_batch(spec)) if _on_gpus(spec) else USUAL_UPDATES
     wanted = max(for_small_batch, round(num_samples / _tuned_batch(spec)))
     num_groups = num_samples // (GROUP if algorithm.needs_groups or algorithm.fits_baseline else 1)
@@ -98,7 +94,7 @@ def update_growth(spec: JobSpec) -> float:
     algorithm = spec.algorithm
     if algorithm.samples_per_iteration is None and not is_stated(spec, "algorithm.promptsPerIteration"):
         return 1
-    return updates.growth(_batch(spec) / algorithm.updates_per_iteration, _tuned_batch(spec))
+    return updates.growth(spec.batch_size / algorithm.updates_per_iteration, _tuned_batch(spec))
 
 
 def _staleness(spec: JobSpec) -> int:

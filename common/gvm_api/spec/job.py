@@ -106,6 +106,11 @@ class JobSpec(SpecPart):
             raise conflict
 
     @property
+    def batch_size(self) -> float:
+        """Samples of an iteration, on average."""
+        return self.algorithm.prompts_per_iteration * self.allocation.samples_per_prompt
+
+    @property
     def num_probes(self) -> int:
         """Sequences that a server draws at once for a parity probe: some without images, and as many with them."""
         return self.weight_sync.parity_samples * (1 + self.has_images)
@@ -173,8 +178,7 @@ class JobSpec(SpecPart):
 
     def num_replayed(self, *, num_samples: int) -> int:
         """Stored responses for an iteration of `num_samples`: `replay.responsesPerIteration`, or its default."""
-        chosen = self.algorithm.replay.responses_per_iteration
-        if chosen is not None:
+        if (chosen := self.algorithm.replay.responses_per_iteration) is not None:
             return chosen
         if not (self.allocation.is_installed or (self.allocation.selects and self.algorithm.family == "raft")):
             return 0
@@ -226,11 +230,8 @@ class Metadata(Contract):
     @model_validator(mode="before")
     @classmethod
     def _named_after_its_prefix(cls, metadata: Any) -> Any:
-        if (
-            not isinstance(metadata, dict)
-            or metadata.get("name")
-            or not isinstance(prefix := metadata.get("generateName"), str)
-        ):
+        prefix = metadata.get("generateName") if isinstance(metadata, dict) and not metadata.get("name") else None
+        if not isinstance(prefix, str):
             return metadata
         try:
             names.check_job_name(f"{prefix}xxxxx")

@@ -10,7 +10,7 @@ from gvm_api.errors import SpecError
 from gvm_api.spec.affects import Learning, Limits, Nothing, Pods, Setup
 from gvm_api.spec.pods import KubernetesObject, PodSpec, Quantity
 from gvm_api.spec.rules.hardware import ROLLOUT
-from gvm_api.spec.values import Positive
+from gvm_api.spec.values import Positive, first_duplicate
 
 _TENSOR, _COPIES = "tensor-parallel-size", "data-parallel-size"
 ENGINE_CAPACITY_ARGS = ("gpu-memory-utilization", _TENSOR, "max-num-seqs", "max-num-batched-tokens")
@@ -221,8 +221,8 @@ class LearnerSpec(PodSpec):
     @field_validator("report_to")
     @classmethod
     def _are_unique(cls, names: tuple[str, ...]) -> tuple[str, ...]:
-        if len(set(names)) < len(names):
-            raise SpecError("", f"{max(names, key=names.count)!r} is given twice", "remove one")
+        if name := first_duplicate(names):
+            raise SpecError("", f"{name!r} is given twice", "remove one")
         return names
 
 

@@ -10,7 +10,6 @@ from gvm_api.spec.policies import Family
 from gvm_api.spec.rules.objective import ALGORITHM
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_api.spec.values import LOSSES, Fraction, Name, Positive
-from gvm_api.spec.values import WITH_BASELINES as WITH_BASELINES
 
 MAX_PROMPTS = 2**17
 """Largest promptsPerIteration: the allocator takes an iteration's prompts in one request, and answers nothing else

@@ -7,7 +7,7 @@ timeout, is counted, and is retried a few times if that is safe.
 import json
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -59,7 +59,6 @@ CHILD_KINDS = (
 
 _CONNECT_SECONDS, _READ_SECONDS = 5.0, 30.0
 _PAGE = 500
-_NO_ANSWER = (urllib3.exceptions.HTTPError, client.ApiException, OSError)
 _RETRIES = urllib3.Retry(
     total=4,
     connect=4,
@@ -198,11 +197,9 @@ class Cluster:
         Raises:
             ClusterError: code 400 if it has not started, and 404 if the pod is gone.
         """
-        try:
+        with _reaching("get Pod/log"):
             response = self._send("GET", f"{_path('Pod', namespace, pod)}/log", {"container": container}, None)
             content: bytes = response.read()
-        except _NO_ANSWER as error:
-            raise _outage("get Pod/log", error) from error
         if response.status not in (200, 204):  # a pod without a node has no content
             _answer(response.status, content, "get", "Pod/log")
         return content.decode(errors="replace")
@@ -215,7 +212,7 @@ class Cluster:
         """
         query = {"fieldSelector": f"metadata.name={name}", "resourceVersion": version, "timeoutSeconds": seconds}
         query |= {"watch": "true", "allowWatchBookmarks": "true"}
-        try:
+        with _reaching(f"watch {kind}"):
             response = self._send("GET", _path(kind, namespace), query, None, read_seconds=seconds + _READ_SECONDS)
             with closing(response.response) as lines:
                 if response.status != 200:
@@ -225,8 +222,6 @@ class Cluster:
                     if event["type"] == "ERROR":
                         _answer(event["object"]["code"], json.dumps(event["object"]).encode(), "watch", kind)
                     yield event
-        except _NO_ANSWER as error:
-            raise _outage(f"watch {kind}", error) from error
 
     def events_of(self, manifest: Manifest) -> tuple[Manifest, ...]:
         """Events about an object, in no particular order."""
@@ -302,10 +297,9 @@ class Cluster:
     ) -> Manifest:
         code = 0
         try:
-            response = self._send(method, path, query or {}, body)
-            code, content = response.status, response.read()
-        except _NO_ANSWER as error:
-            raise _outage(f"{verb} {resource}", error) from error
+            with _reaching(f"{verb} {resource}"):
+                response = self._send(method, path, query or {}, body)
+                code, content = response.status, response.read()
         finally:
             self._on_request(verb, resource, code)
         return _answer(code, content, verb, resource)
@@ -325,10 +319,15 @@ class Cluster:
         return self._api.call_api(*serialized, _request_timeout=(_CONNECT_SECONDS, read_seconds))
 
 
-def _outage(request: str, error: Exception) -> ClusterError:
-    if isinstance(error, PluginError):
-        return ClusterError(0, "NoCredentials", str(error))
-    return ClusterError(0, "Unreachable", f"{request}: no answer from the API server ({error})")
+@contextmanager
+def _reaching(request: str) -> Iterator[None]:
+    """Turn the errors of a request that gets no answer into a ClusterError."""
+    try:
+        yield
+    except PluginError as error:
+        raise ClusterError(0, "NoCredentials", str(error)) from error
+    except (urllib3.exceptions.HTTPError, client.ApiException, OSError) as error:
+        raise ClusterError(0, "Unreachable", f"{request}: no answer from the API server ({error})") from error
 
 
 def _answer(code: int, content: bytes, verb: str, resource: str) -> Manifest:
