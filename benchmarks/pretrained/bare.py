@@ -153,6 +153,7 @@ def main() -> None:
         ]
         prompts = [list(prompt.token_ids) for prompt in chosen]
         responses = model.sample(prompts, spec.rollout.max_response_tokens, ends)
+        sampling = time.perf_counter() - began
         texts = tokenizer.batch_decode(responses)
         is_right = [r[-1] in ends and t.strip() == p.answer for r, t, p in zip(responses, texts, chosen, strict=True)]
         rewards = np.reshape(is_right, (-1, group_size)).astype(float)
@@ -163,7 +164,8 @@ def main() -> None:
             torch.nn.utils.clip_grad_norm_(model.parameters, 1.0)
             optimizer.step()
             optimizer.zero_grad()
-        print(json.dumps({"seconds": time.perf_counter() - began, "reward": rewards.mean()}), flush=True)
+        seconds = {"seconds": time.perf_counter() - began, "sampling": sampling}
+        print(json.dumps(seconds | {"groups": len(kept) / group_size, "reward": rewards.mean()}), flush=True)
 
 
 if __name__ == "__main__":

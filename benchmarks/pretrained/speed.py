@@ -29,6 +29,7 @@ _GROUPS_OF_FOUR: Settings = {
     "algorithm.promptsPerIteration": NUM_SAMPLES // 4,
 }
 _STAGES = {"main": "of which sampling", "train": "training", "sync": "weight sync and its checks"}
+_BARE = {"seconds": "bare loop", "sampling": "bare loop: sampling", "groups": "bare loop: trained groups"}
 
 
 def measure(folder: Path, seed: int, iterations: int, trl_iterations: int, release: Path | None) -> dict[str, float]:
@@ -42,8 +43,8 @@ def measure(folder: Path, seed: int, iterations: int, trl_iterations: int, relea
         seconds |= {f"release: {name}": value for name, value in _run(job, folder / "release", release).items()}
         seconds["release / ours"] = seconds["release: ours"] / seconds["ours"]
     job = write_job(folder / "peers.yaml", settings | _GROUPS_OF_FOUR)
-    bare = _output("benchmarks.pretrained.bare", str(job)).splitlines()[1:]
-    seconds["bare loop"] = fmean(json.loads(line)["seconds"] for line in bare)
+    bare = [json.loads(line) for line in _output("benchmarks.pretrained.bare", str(job)).splitlines()[1:]]
+    seconds |= {name: fmean(line[key] for line in bare) for key, name in _BARE.items()}
     if trl_iterations:
         with trl(job, "--iterations", str(trl_iterations), "--micro-batches", "4") as process:
             seconds["TRL"] = fmean([line["seconds"] for line in lines(process)][1:])
@@ -64,9 +65,10 @@ def _run(job: Path, run_dir: Path, clone: Path) -> dict[str, float]:
         time.sleep(2)
     if process.returncode:
         raise subprocess.CalledProcessError(process.returncode, command)
-    lines = [json.loads(line)["seconds"] for line in (run_dir / "metrics.jsonl").read_text().splitlines()][2:-1]
-    means = {stage: fmean(times.get(stage, 0.0) for times in lines) for stage in ("total", *_STAGES)}
+    lines = [json.loads(line) for line in (run_dir / "metrics.jsonl").read_text().splitlines()][2:-1]
+    means = {stage: fmean(line["seconds"].get(stage, 0.0) for line in lines) for stage in ("total", *_STAGES)}
     figures = {"ours": means["total"]} | {name: means[stage] for stage, name in _STAGES.items()}
+    figures["trained groups"] = fmean(line["num_with_gradient"] for line in lines)
     return figures | {"share of the sync": means["sync"] / means["total"], "peak memory in GiB": peak / 2**30}
 
 
