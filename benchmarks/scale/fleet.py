@@ -29,13 +29,13 @@ from transformers import AutoConfig
 
 from gvm_api import yaml_format
 from gvm_api.gpu_time import sampling as decoding
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.gpu_time.speed import STEP_SECONDS
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_checks.plan import layout
 from gvm_checks.plan.duration import _speed
 from gvm_checks.plan.estimate import Estimate, estimate
 from gvm_checks.plan.fields import with_fields
-from gvm_checks.plan.gpus import GPUS
 from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.operations import forward_work, size_of

@@ -110,10 +110,11 @@ def checks_of(outcome: Outcome) -> list[Check]:
     Raises:
         ValueError: the log is that of another release.
     """
-    by_name = {check.name: check for check in read_findings(outcome.log, Check)}
+    reported = read_findings(outcome.log, Check)
+    by_name = {check.name: check for check in reported}
     checks = [by_name.pop(name) for name in STEPS if name in by_name] + list(by_name.values())
     is_complete = {check.name for check in checks} >= set(STEPS)
-    if outcome.failure and (is_complete or not _ends_in_failure(outcome.log)):
+    if outcome.failure and (is_complete or not reported or reported[-1].result != "failed"):
         problem = read_refusal(outcome.log) or outcome.failure
         failure = _check(problem, "failed", subject=outcome.subject, otherwise="processes")
         return [*checks, failure.failed("\n".join(filter(None, [failure.remedy, *outcome.hints])) or _READ_THE_LOGS)]
@@ -123,10 +124,6 @@ def checks_of(outcome: Outcome) -> list[Check]:
     if outcome.failure:
         return [c.failed("\n".join([c.remedy, *outcome.hints])) if c.result == "failed" else c for c in checks]
     return checks
-
-
-def _ends_in_failure(log: str) -> bool:
-    return any(check.result == "failed" for check in read_findings(log, Check)[-1:])
 
 
 def _check(problem: SpecProblem, result: str, *, otherwise: str = "job file", subject: str = "") -> Check:

@@ -9,10 +9,10 @@ from gvm_api.spec import JobSpec
 from gvm_checks.dry_run.findings import Note, Request, Say
 from gvm_checks.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_checks.dry_run.response_limit import long_answers
-from gvm_checks.dry_run.task import Task, task_warnings
 from gvm_checks.dry_run.task.answers import right_response, wrong_response
 from gvm_checks.dry_run.task.parts import unstated_parts
-from gvm_checks.dry_run.task.sample import TaskRow
+from gvm_checks.dry_run.task.questions import task_warnings
+from gvm_checks.dry_run.task.sample import Task, TaskRow
 from gvm_checks.dry_run.tokenizer import Tokenizer, num_embeddings
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.prompt import Prompt

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_checks.dry_run.task import Task
 from gvm_checks.dry_run.task.answers import accepted_forms
 from gvm_checks.dry_run.task.forms import BARE
+from gvm_checks.dry_run.task.sample import Task
 from gvm_checks.dry_run.tokenizer import Tokenizer
 from gvm_tasks.rewards.built_in import references
 from gvm_tasks.rewards.exact import expected_texts

@@ -16,7 +16,6 @@ from gvm_api import env
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, from_line
-from gvm_checks.job_inputs import learner_variables
 from gvm_host.parent_end import end_with_this_process
 from gvm_host.temporary import IMAGES_PREFIX, delete_abandoned
 from gvm_host.user_code import code_folder
@@ -82,3 +81,10 @@ def _forward(output: IO[bytes], lines: queue.SimpleQueue[bytes]) -> None:
         for line in output:
             lines.put(line)
     lines.put(b"")
+
+
+def learner_variables(job: GVMTrainingJob) -> dict[str, str]:
+    """This process's variables, with those that the job gives its learner."""
+    variables = {entry["name"]: str(entry["value"]) for entry in job.spec.learner.env if "value" in entry}
+    paths = map(str, filter(None, [code_folder(job), variables.get("PYTHONPATH"), os.environ.get("PYTHONPATH")]))
+    return variables | dict(os.environ) | {"PYTHONPATH": os.pathsep.join(paths)}

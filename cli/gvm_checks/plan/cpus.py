@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from gvm_api import resolved
+from gvm_api.gpu_time.gpus import GB
 from gvm_api.spec import JobSpec
 from gvm_checks.plan.fields import Fields, as_advice, with_fields
-from gvm_checks.plan.gpus import GB
 from gvm_checks.plan.learner import checkpoint_bytes, learner_memory, model_bytes, num_trained
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_runs.figures.cadence import shortest_checkpoint_interval

@@ -5,13 +5,13 @@ from dataclasses import dataclass, replace
 
 from gvm_api import resolved
 from gvm_api.errors import SpecError
+from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.gpu_time.server_memory import CUDA_CONTEXT, ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.duration import Stage, all_evaluations, allocation, evaluation, sampling, training, weight_sync
 from gvm_checks.plan.fields import with_fields
 from gvm_checks.plan.gpu_sharing import server_beside_learner
-from gvm_checks.plan.gpus import GB, GPUS
 from gvm_checks.plan.learner import LearnerMemory, learner_memory, offloaded_bytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.servers import server_memory

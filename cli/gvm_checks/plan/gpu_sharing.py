@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 from gvm_api import resolved
+from gvm_api.gpu_time.gpus import GB, Gpu
 from gvm_api.gpu_time.server_memory import CUDA_CONTEXT, FIXED_CACHE, SHARE, SLEEP_MODE, ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import JobSpec
 from gvm_checks.plan.duration import sampling
-from gvm_checks.plan.gpus import GB, Gpu
 from gvm_checks.plan.learner import LearnerMemory, learner_memory
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.servers import server_memory

@@ -4,14 +4,14 @@ import itertools
 import math
 from collections.abc import Iterator
 
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.duration import training
 from gvm_checks.plan.estimate import estimate, learner_parts
 from gvm_checks.plan.fields import Fields, with_fields
 from gvm_checks.plan.gpu_sharing import margin, server_beside_learner
-from gvm_checks.plan.gpus import GPUS, GPUS_PER_NODE
 from gvm_checks.plan.learner import learner_memory
-from gvm_checks.plan.machine import Machine
+from gvm_checks.plan.machine import GPUS_PER_NODE, Machine
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.resources import VALUE_BYTES, pod_gibibytes, resources
 from gvm_checks.plan.workload import Assumptions, workload

@@ -2,11 +2,13 @@
 
 from dataclasses import dataclass
 
-from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS, GPUS_PER_NODE
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_checks.plan.learner import PROCESS_MEMORY
 
 _HOST_PER_GPU_MEMORY = 4
 """Another machine is taken to have at most this many times the memory of its GPUs."""
+DEFAULT_GPU = "A100-80"
+GPUS_PER_NODE = 8
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -43,3 +45,15 @@ class Machine:
         if self.host_memory is None:
             return f"an assumed {size} (give yours with --host-memory)"
         return f"the {size} of --host-memory" if self.memory_option else f"this machine's {size}"
+
+
+def gpu_named(name: str, *, source: str = "--gpu") -> str:
+    """The spelling of a name in the table. `source` says where the name was given.
+
+    Raises:
+        ValueError: the GPU is not in the table.
+    """
+    wanted = name.upper().replace(" ", "-").replace("_", "-").removesuffix("GB")
+    if wanted not in GPUS:
+        raise ValueError(f"{source} {name!r} is not known; give one of {', '.join(GPUS)}")
+    return wanted

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
+from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE_TAKEN, SLEEP_MODE
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.paths import value_at
@@ -13,9 +14,9 @@ from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec
 from gvm_api.spec.defaults import ADAPTER_LEARNING_RATE
 from gvm_checks.plan.estimate import Estimate, estimate
 from gvm_checks.plan.fields import Fields, as_advice
-from gvm_checks.plan.gpus import GB, GPUS, GPUS_PER_NODE
 from gvm_checks.plan.layout import ONCE, learner_settings
 from gvm_checks.plan.learner import host_gibibytes
+from gvm_checks.plan.machine import GPUS_PER_NODE
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.workload import Assumptions
 

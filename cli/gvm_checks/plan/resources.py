@@ -4,11 +4,11 @@ import math
 from dataclasses import replace
 
 from gvm_api import resolved
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY, MIN_STOP_SECONDS
 from gvm_api.spec import JobSpec, PodSpec
 from gvm_checks.plan.duration import training
 from gvm_checks.plan.fields import Fields
-from gvm_checks.plan.gpus import GPUS
 from gvm_checks.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.workload import Assumptions, default_assumptions, synced_bytes, workload

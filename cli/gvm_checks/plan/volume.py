@@ -6,10 +6,10 @@ from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
 from gvm_api.errors import SpecProblem
+from gvm_api.gpu_time.gpus import GB
 from gvm_api.model_size import ModelSize
 from gvm_api.spec import JobSpec
 from gvm_checks.model_configuration import configuration_here
-from gvm_checks.plan.gpus import GB
 from gvm_checks.plan.learner import checkpoint_bytes
 from gvm_checks.plan.model_shape import model_shape
 

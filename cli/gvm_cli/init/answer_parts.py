@@ -6,10 +6,9 @@ from dataclasses import replace
 from typing import Any
 
 from gvm_api.wording import quoted
-from gvm_checks.dry_run.task import Task
 from gvm_checks.dry_run.task.labels import as_label, offered_labels
 from gvm_checks.dry_run.task.parts import are_many, is_array, with_parts
-from gvm_checks.dry_run.task.sample import TaskRow
+from gvm_checks.dry_run.task.sample import Task, TaskRow
 from gvm_cli.init.plan import ANSWER_PARTS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_tasks.prompts.cells import ALTERNATIVES, ITEMS, as_listed

@@ -11,13 +11,14 @@ from typing import Annotated
 import typer
 
 from gvm_api.errors import SpecProblem
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS
+from gvm_checks.plan.machine import DEFAULT_GPU
 from gvm_checks.plan.volume import volume_warnings
 from gvm_cli.checking import check_job
 from gvm_cli.files import replace_file
-from gvm_cli.init.budget import check_budget
+from gvm_cli.init.batch import check_budget
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
 from gvm_cli.init.plan import DEFAULT_DATASET, DataOptions, DataPlan, RewardPlan

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from gvm_api.spec import DatasetSpec, EvaluationDataset
 from gvm_api.wording import counted, quoted
-from gvm_checks.dry_run.task import Task
+from gvm_checks.dry_run.task.sample import Task
 from gvm_checks.hub_data import UnknownConfigError, preview
 from gvm_cli.init.answer_parts import read_parts
 from gvm_cli.init.known_rates import rates_column

@@ -3,9 +3,9 @@
 import re
 from dataclasses import replace
 
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_checks.local_gpus import LocalGpu, detect_gpus
-from gvm_checks.plan.gpus import GPUS, gpu_named
-from gvm_checks.plan.machine import Machine
+from gvm_checks.plan.machine import Machine, gpu_named
 from gvm_cli.plan.command import memory_here
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from gvm_api.spec.reward import Difference
 
 if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
-    from gvm_checks.dry_run.task import Task
+    from gvm_checks.dry_run.task.sample import Task
     from gvm_tasks.prompts.problems import Problem
 
 DEFAULT_DATASET = "open-r1/Big-Math-RL-Verified-Processed"

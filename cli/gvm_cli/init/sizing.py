@@ -12,20 +12,17 @@ from gvm_checks.plan import remembered
 from gvm_checks.plan.cpus import estimate_on_cpus, leaner_settings
 from gvm_checks.plan.estimate import estimate
 from gvm_checks.plan.fields import Fields, with_fields
-from gvm_checks.plan.gpus import GPUS_PER_NODE
 from gvm_checks.plan.layout import cheapest_layout, node_gibibytes, unsized_layout
 from gvm_checks.plan.learner import PROCESS_MEMORY
-from gvm_checks.plan.machine import Machine
+from gvm_checks.plan.machine import GPUS_PER_NODE, Machine
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.resources import disk_requests, grace_period, sized_resources
 from gvm_checks.plan.workload import Assumptions, default_assumptions
-from gvm_cli.init.batch import with_best_batch
-from gvm_cli.init.budget import within_budget
+from gvm_cli.init.batch import with_best_batch, within_budget
 from gvm_cli.init.job_text import job_of, job_text
 from gvm_cli.init.lengths import mean_prompt_tokens, prompt_limit
 from gvm_cli.init.recipe import Recipe, recipe_fields
-from gvm_cli.plan.remarks import unmeasured_remarks
-from gvm_cli.plan.tables import run_cost
+from gvm_cli.plan.tables import run_cost, unmeasured_remarks
 
 _MUCH_CHEAPER = 0.8
 """Fewer GPUs are suggested if they need at most this share of the GPU hours."""

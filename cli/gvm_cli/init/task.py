@@ -5,8 +5,7 @@ from dataclasses import replace
 
 from gvm_api.spec import DatasetSpec
 from gvm_api.wording import quoted
-from gvm_checks.dry_run.task.labels import NEARLY_ALL, offered_labels
-from gvm_checks.dry_run.task.offered import offers_its_answer
+from gvm_checks.dry_run.task.labels import NEARLY_ALL, offered_labels, offers_its_answer
 from gvm_checks.dry_run.task.sample import CHANCE, Task
 from gvm_cli.init.columns import agrees, answer_column, has_final_answers, question_column, which_column
 from gvm_cli.init.other_columns import is_in_question, is_metadata

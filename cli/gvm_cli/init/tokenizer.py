@@ -1,7 +1,7 @@
 """Whether an instruction reaches the model through its tokenizer and its chat template."""
 
 from gvm_api.spec import ModelSpec
-from gvm_checks.dry_run.task import Task
+from gvm_checks.dry_run.task.sample import Task
 from gvm_checks.dry_run.tokenizer import NoTokenizerError, Tokenizer, tokenizer_of
 from gvm_cli.init.model import Model
 

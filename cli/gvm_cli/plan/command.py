@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import psutil
 import typer
 
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
@@ -19,13 +20,13 @@ from gvm_checks.model_configuration import read_configuration
 from gvm_checks.plan import remembered
 from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_checks.plan.estimate import check_gpus, estimate
-from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS, gpu_named
+from gvm_checks.plan.machine import DEFAULT_GPU, gpu_named
 from gvm_checks.plan.model_shape import ModelShape, model_shape
 from gvm_checks.plan.remedies import faults
 from gvm_checks.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.job_argument import Overrides
 from gvm_cli.plan import tables
-from gvm_cli.plan.remarks import unmeasured_remarks
+from gvm_cli.plan.tables import unmeasured_remarks
 from gvm_cli.terminal import exit_on_problems, new_console, print_table, warn
 from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code

@@ -1,16 +1,16 @@
 """An estimate as tables, sentences and JSON. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
 from gvm_api import resolved
+from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
 from gvm_checks.plan.cpus import CpuEstimate, Room
 from gvm_checks.plan.duration import EFFICIENT_TRAFFIC
 from gvm_checks.plan.estimate import RANGE, Estimate
-from gvm_checks.plan.gpus import GB, GPUS
 from gvm_checks.plan.learner import checkpoint_bytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.volume import needed_size
@@ -170,3 +170,30 @@ def _hours(value: float) -> str:
 
 def _gigabytes(size: float | None) -> str:
     return "" if size is None else f"{size / GB:.1f}"
+
+
+def unmeasured_remarks(spec: JobSpec, shape: ModelShape) -> Iterator[str]:
+    """A line for the model and for its teacher, if the plan has not measured their layers, and one for experts."""
+    if shape.details.num_experts:
+        yield (
+            "This is a mixture of experts. The learner has no expert parallelism and no routing replay, so it is "
+            "slower than with a dense model, and may choose other experts than the servers did. Watch parity_mean_abs, "
+            "and consider algorithm.loss: gspo."
+        )
+    for teacher in shape.auxiliary:
+        if teacher.details.unmeasured_factor:
+            yield (
+                f"The plan has not measured the layers of {teacher.architecture} models, so the teacher may need more "
+                "memory and time. Try the job with gvm doctor."
+            )
+    if not (factor := shape.details.unmeasured_factor):
+        return
+    advice = "transformers has no gradient checkpointing for them"
+    if spec.learner.gradient_checkpointing:
+        advice = "gradient checkpointing limits the error to one layer"
+    elif shape.details.can_recompute:
+        advice = "set learner.gradientCheckpointing: true, which limits the error to one layer"
+    yield (
+        f"The plan has not measured the layers of {shape.architecture} models. It assumes {factor} times the memory "
+        f"of the most similar layer, and they may need more memory and time; {advice}. Try the job with gvm doctor."
+    )

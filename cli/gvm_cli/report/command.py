@@ -50,10 +50,8 @@ def write_report(run_dir: Path, output: Path | None = None) -> Path:
     """Write the report of a run, and its plots as PNG; return the page's path.
 
     Raises:
-        ValueError: `run_dir` has no completed iteration, `output` is not NAME.html, or a file cannot be written.
+        ValueError: `run_dir` has no completed iteration, or a file cannot be written.
     """
-    if output is not None:
-        check_page_name(output)
     return _write(Location(name=run_dir, directory=run_dir), output)
 
 

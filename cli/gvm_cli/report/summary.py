@@ -98,10 +98,6 @@ def _measured_metrics(run: Run, names: Sequence[str]) -> list[tuple[str, Metric]
     return [(name, metric) for name in names for metric in metrics if run.curve(name, metric)]
 
 
-def _title(run: Run, name: str, metric: Metric) -> str:
-    return f"{name}, {run.curve(name, metric)[-1][1].label(metric)}" if run.is_graded else name
-
-
 def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
     """Header and a row for each evaluation set and metric: before, after, best."""
     start = min((line.iteration for line in run.evaluated), default=0)
@@ -113,7 +109,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
         best_line, _, best = max(reversed(scored), key=lambda point: point[2])
         table.append(
             (
-                _title(run, name, metric),
+                f"{name}, {last.label(metric)}" if run.is_graded else name,
                 _result(first, metric) + ("" if since.iteration == start else f" after iteration {since.iteration:,}"),
                 *((_result(last, metric), change) if len(scored) > 1 else ("–", "–")),
                 FORMATS[metric].value(best),

@@ -9,7 +9,7 @@ import yaml
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
-from gvm_checks.dry_run.task import Task
+from gvm_checks.dry_run.task.sample import Task
 from gvm_cli.main import app
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_tasks.rewards.worker import build_reward

@@ -10,8 +10,9 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_checks.dry_run.task import Task, task_warnings
 from gvm_checks.dry_run.task.answers import right_response
+from gvm_checks.dry_run.task.questions import task_warnings
+from gvm_checks.dry_run.task.sample import Task
 from gvm_cli.main import app
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_tasks.rewards.worker import build_reward

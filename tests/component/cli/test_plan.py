@@ -16,11 +16,12 @@ import yaml
 from transformers import AutoConfig, AutoModelForCausalLM
 from typer.testing import CliRunner
 
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.load import load_job, validate_job
 from gvm_api.spec import LoraSpec
 from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_checks.plan.estimate import estimate
-from gvm_checks.plan.gpus import GPUS, gpu_named
+from gvm_checks.plan.machine import gpu_named
 from gvm_checks.plan.meta_model import inspect_model
 from gvm_checks.plan.model_shape import ModelShape, model_shape
 from gvm_checks.plan.remedies import faults

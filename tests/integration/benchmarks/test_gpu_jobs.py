@@ -12,9 +12,9 @@ from job_cases import ROOT
 from tests.support.job_files import set_fields
 from tests.support.real_shapes import SHAPES
 
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.load import validate_job
 from gvm_checks.plan.estimate import estimate
-from gvm_checks.plan.gpus import GPUS
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.workload import Assumptions
 

@@ -6,10 +6,10 @@ import pytest
 from cluster_in_memory import new_job
 from public_configs import CONFIGS
 
+from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE, SLEEP_MODE
 from gvm_api.load import validate_job
 from gvm_checks.plan.estimate import estimate
-from gvm_checks.plan.gpus import GB, GPUS
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.remedies import faults
 from gvm_checks.plan.server_options import options_beside_learner

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 from tests.support.public_configs import CONFIGS
 
+from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.spec import JobSpec
 from gvm_checks.plan.duration import training
-from gvm_checks.plan.gpus import GPUS
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.workload import Assumptions, workload
 

@@ -7,9 +7,9 @@ import pytest
 
 from gvm_api.errors import SpecError, SpecProblem, refusals
 from gvm_api.spec import JobSpec
-from gvm_checks.dry_run.task import Task
 from gvm_checks.dry_run.task.answers import reward_warnings
 from gvm_checks.dry_run.task.parts import unstated_parts
+from gvm_checks.dry_run.task.sample import Task
 from gvm_tasks.prompts.job_problems import read_problems
 
 MATH = {"type": "math"}
