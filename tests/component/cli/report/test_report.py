@@ -482,7 +482,9 @@ def test_without_a_preview_the_samples_are_those_of_the_last_file(tmp_path: Path
     (tmp_path / "latest_samples.json").write_text('{"iteration": 3, "samp')
     assert newest_samples(tmp_path) == ([], 0)
     for iteration in (2, 3):
-        table = pa.Table.from_pylist([sample("7", "accepted", 0.5, completion=f"of {iteration}")])
+        table = pa.Table.from_pylist(
+            [sample("7", "accepted", 0.5, completion=f"of {iteration}") | {"iteration": iteration}]
+        )
         pq.write_table(table, tmp_path / "samples" / f"{iteration:06}.parquet")
     ((row,), _) = newest_samples(tmp_path)
     assert (row["iteration"], row["completion"]) == (3, "of 3")
