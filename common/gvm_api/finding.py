@@ -2,7 +2,11 @@
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Self
+
+from pydantic import Field
+from pydantic.json_schema import SkipJsonSchema
 
 from gvm_api.base import Contract
 
@@ -30,16 +34,13 @@ class Finding(Contract):
     example: str = ""
     """An excerpt of the training data, which only those who may read samples get to see."""
 
+    resume_command: SkipJsonSchema[str] = Field(default="", exclude=True)
+    """The complete command with which the advice ends, if any. It is not sent, because the advice has it."""
+
     def for_run(self, arguments: str) -> Self:
         """The finding with commands that can be pasted. `arguments` name the run, as in "first -n research"."""
-        advice = re.sub(r"(gvm \w+) RUN\b", lambda match: f"{match[1]} {arguments}", self.advice)
-        return self.model_copy(update={"advice": advice})
-
-    @property
-    def resume_command(self) -> str:
-        """The complete `gvm resume` command with which the advice ends. Empty if it has none."""
-        match = re.search(r"`(gvm resume .*)`$", self.advice)
-        return match[1] if match else ""
+        named = partial(re.sub, r"(gvm \w+) RUN\b", lambda match: f"{match[1]} {arguments}")
+        return self.model_copy(update={"advice": named(self.advice), "resume_command": named(self.resume_command)})
 
     @property
     def text(self) -> str:

@@ -833,7 +833,7 @@ def test_cost_decisions_sources_and_episodes_are_shown(run: Run, open_page: Open
     run.fill(2)
     with run.served():
         page = open_page()
-        expect(page, "#spending", "Unknown: an earlier release started this run")
+        expect(page, "#spending", "Unknown: this run has not recorded all its costs")
         expect(page, "#allocation-numbers", "Tokens without gradientunknown")
         assert page.locator("#task").is_hidden()
         assert page.locator("nav a[href='#task']").is_hidden()

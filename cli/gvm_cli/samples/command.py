@@ -52,7 +52,7 @@ def samples(
         Outcome | None, typer.Option(help="Result of judging. error includes the failures that count as wrong.")
     ] = None,
     stage: Annotated[
-        Stage | None, typer.Option(help="pilot: samples of the first stage under two_stage. main: all others.")
+        Stage | None, typer.Option(help="pilot: samples of the first stage under gvm_paper. main: all others.")
     ] = None,
     min_accept_rate: Annotated[
         float | None,

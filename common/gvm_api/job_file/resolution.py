@@ -49,9 +49,8 @@ def resolve(written: GVMTrainingJob, record: GVMTrainingJob | None) -> GVMTraini
         return written
     before = record.spec
     spec = _keeping(written.spec, before, "", None)
-    if before.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(
-        before.batch_size
-    ):
+    batch_size = round(before.batch_size)
+    if before.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == batch_size:
         spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
     if not before.allocation.has_two_stages:  # without an effect, and gvm_auto has recorded another default
         spec = _taking(spec, before, "allocation.measureVariance")

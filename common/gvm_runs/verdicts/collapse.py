@@ -32,13 +32,14 @@ def collapse_finding(spec: JobSpec, lines: Sequence[IterationRecord], models: Go
     trained = [line for line in lines if line.iteration]
     before = next((line for line in reversed(trained) if line.iteration <= collapse.last_good + 1), trained[0])
     changes = " and ".join(filter(None, [_risen_part(spec, before, trained[-1]), _cut_offs(before, trained[-1])]))
+    command = f"{RESUME} --iteration {checkpoint or 0} --set learner.learningRate={rate:.1e}"
     return Finding(
         reason=COLLAPSED,
         summary=f"the model has collapsed {when}",
         evidence=f"{collapse.evidence}, while {changes}" if changes else collapse.evidence,
         advice=f"The cause is not known; check {'; '.join(_checks(spec, before, trained[-1]))}. "
-        f"{start} at a lower rate "
-        f"with `{RESUME} --iteration {checkpoint or 0} --set learner.learningRate={rate:.1e}`",
+        f"{start} at a lower rate with `{command}`",
+        resume_command=command,
     )
 
 

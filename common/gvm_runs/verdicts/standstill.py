@@ -43,14 +43,15 @@ def standstill(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | Non
     if not evidence or _has_score_moved(spec, lines) or any(_has_trend(list(map(read, trained))) for read in _TRENDS):
         return None
     higher = max(3 * rate, usual_learning_rate(spec))
-    longer = f" --set algorithm.maxIterations={spec.algorithm.max_iterations + trained[-1].iteration}"
+    longer = spec.algorithm.max_iterations + trained[-1].iteration
+    command = f"{RESUME} --set learner.learningRate={higher:.1e} --set algorithm.maxIterations={longer}"
     return Finding(
         reason="NotMoving",
         summary="the model hardly changes, although it has gradients",
         evidence=f"{percent(share)} of the sampled prompts give one, but no score has moved measurably in "
         f"{counted(num_steps, 'optimiser step')}, and {evidence}",
-        advice=f"Try a higher learner.learningRate than {rate:g}, with "
-        f"`{RESUME} --set learner.learningRate={higher:.1e}{longer}`",
+        advice=f"Try a higher learner.learningRate than {rate:g}, with `{command}`",
+        resume_command=command,
     )
 
 

@@ -8,7 +8,7 @@ function showSpending(state) {
   const parts = Object.entries(COST_PARTS)
     .map(([part, name], colour) => ({ name, colour, share: divided(cost?.[part], whole) }))
     .filter(({ share }) => share > 0);
-  say("spending-basis", cost ? basisText(whole, newest.prices) : "Unknown: an earlier release started this run.");
+  say("spending-basis", cost ? basisText(whole, newest.prices) : "Unknown: this run has not recorded all its costs.");
   byId("spending-bar").replaceChildren(...parts.map((part) => coloured(make("span"), part)));
   byId("spending-parts").replaceChildren(
     ...parts.map((part) => coloured(make("li", {}, make("strong", {}, percent(part.share)), ` ${part.name}`), part)),
