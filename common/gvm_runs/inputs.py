@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar, Self
@@ -15,6 +15,7 @@ from gvm_api.keys import slow_digest
 from gvm_api.migrations.pins import current_pins
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 from gvm_runs.directory import RunDirectory, replace_file
+from gvm_runs.disk.checksums import SUMS, sha256
 from gvm_runs.pins import RunPins
 
 
@@ -78,7 +79,7 @@ def pins_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunPins:
     state, model = json.loads(loop_state), json.loads(origin or "{}")
     if not (isinstance(state, dict) and isinstance(model, dict)):
         raise ValueError("a file contains no object")
-    pins = RunPins.model_validate(current_pins(state, model), extra="ignore")
+    pins = RunPins.model_validate(current_pins(model), extra="ignore")
     return pins.model_copy(update={"is_new": False})
 
 
@@ -89,8 +90,19 @@ def pins_of_run(run: RunDirectory) -> RunPins | None:
         with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
             loop_state = (checkpoint / "loop.json").read_bytes()
             pins = pins_of_checkpoint(loop_state, origin.read_bytes() if origin.exists() else None)
-            return pins.model_copy(update={"tokenizer": str(origin.parent)}) if pins.has_own_tokenizer else pins
+            return pins.model_copy(update={"tokenizer": next(_intact_tokenizers(run), None)})
     return None
+
+
+def _intact_tokenizers(run: RunDirectory) -> Iterator[str]:
+    """The checkpoints' folders with a tokenizer, newest first. It is read before the checkpoints are verified."""
+    for checkpoint in reversed(run.find_checkpoints().values()):
+        with suppress(OSError, ValueError):
+            lines = (checkpoint / SUMS).read_text().splitlines() if (checkpoint / SUMS).exists() else ()
+            sums = {checkpoint / name: sum_ for sum_, _, name in (line.partition("  ") for line in lines)}
+            files = (file for file in sums if file.parent.name == "model" and file.suffix != ".safetensors")
+            if (checkpoint / "model/tokenizer_config.json").is_file() and all(sha256(f) == sums[f] for f in files):
+                yield str(checkpoint / "model")
 
 
 def pins_of_model(path: str) -> RunPins:

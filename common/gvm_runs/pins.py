@@ -15,23 +15,19 @@ class RunPins(Contract):
     """The commit of each data set from the hub, by its ID."""
     left_out: tuple[int, ...] | None = UNSET
     """`Problem.gist` of the questions that are kept out of training. Unset: those of the evaluation sets."""
-    has_own_tokenizer: bool | None = UNSET
-    """Whether only the run's checkpoints have its tokenizer, because the starting model's is now read differently."""
-    has_plain_scale: bool | None = UNSET
-    """Whether Adam's moments, `maxGradNorm` and `adamEpsilon` are in units of a loss without `trl_scale`."""
-    omits_markers: bool = True
-    """Whether a word such as "proof" among mathematical answers counts as an empty answer."""
+    markers: tuple[str, ...] | None = None
+    """The words, such as "proof", that may count as an empty answer. None: all that the data shows to be such."""
+    loss_unit: float = 1.0
+    """With gvm_auto, the loss is divided by this. Adam's moments, `maxGradNorm` and `adamEpsilon` refer to it."""
 
     is_new: bool = True
     """False if the run has a checkpoint, or is being evaluated."""
     tokenizer: str | None = UNSET
-    """The folder with its own tokenizer."""
-    earlier_examples: str | None = UNSET
-    """`RunInputs.sft` as recorded, if the run has read the rows of `sft` in another way than we do."""
+    """The folder of a checkpoint's tokenizer, with which the run goes on reading texts as it has so far."""
 
     def recorded(self) -> Self:
         """Without what only holds for this start."""
-        return self.model_copy(update={"is_new": False, "tokenizer": None, "earlier_examples": None})
+        return self.model_copy(update={"is_new": False, "tokenizer": None})
 
 
 NEW_RUN = RunPins()

@@ -17,11 +17,12 @@ from gvm_runs.inputs import RunInputs
 from gvm_runs.pins import RunPins
 from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.mixture import largest_draw
-from gvm_tasks.prompts.prompt_set import PromptSet, decided_sets
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source, decided_sets
 from gvm_tasks.prompts.tokenizer import end_of_turn
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.watch import RewardWatch
+from gvm_trainer.checkpoints.migrations.loss_unit import with_loss_unit
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
@@ -76,6 +77,9 @@ async def lead(
     sets = decided_sets(held_out)
     job = with_value(job, "spec.evaluation.datasets", sets)
     spec = fitted(job.spec, largest_draw(job.spec, training.sizes))
+    if pins.markers is None:
+        parts = [part for prompts in (training, *held_out.values()) for part in by_source(prompts)]
+        pins = pins.model_copy(update={"markers": tuple(sorted({w for part in parts for w in part.problems.markers}))})
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples, sets=sets)  # creates the directory
     wake: Wake = None
     if room and room.sleeping:
@@ -150,7 +154,7 @@ async def _build_loop(
             collective=for_updates(collective, spec),
             reporter=reporter,
             parity=parity,
-            has_plain_scale=bool(setup.pins.has_plain_scale),
+            loss_unit=setup.pins.loss_unit,
         ),
         policy_sync=PolicySync(
             spec=spec, sync=setup.peers.sync, client=client, collective=collective, metrics=measures, parity=parity
@@ -192,6 +196,8 @@ async def _open_method(
         if setup.checkpoints.next_iteration > 1:  # Adam remembers the scale of the gradients, so a new limit keeps it
             first = history_to_resume(setup.job, RunDirectory(setup.settings.run_dir)).first_trained
             estimator = replace(estimator, response_length=first.spec.rollout.max_response_tokens)
+    if (checkpoint := setup.checkpoints.latest()) is not None:
+        setup.pins = with_loss_unit(setup.pins, checkpoint, setup.spec, response_length=estimator.response_length)
     schedule, schedule_parts = build_schedule(
         setup.spec,
         estimator,

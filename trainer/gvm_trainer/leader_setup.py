@@ -41,6 +41,7 @@ from gvm_tasks.workers.services import Services
 from gvm_tasks.workers.setup import when_available
 from gvm_trainer.allocation.stored_rates import StoredRates
 from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.checkpoints.migrations.examples import SFT_AGAIN, names_examples
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.prices import run_prices
 from gvm_trainer.engine.collective import Collective
@@ -55,17 +56,13 @@ from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.records.utilisation import Utilisation
 from gvm_trainer.sft.end_token import end_token_warnings
-from gvm_trainer.sft.examples import FILE, Examples, choose_examples, example_tokenizer, read_examples
+from gvm_trainer.sft.examples import Examples, choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples
 from gvm_trainer.sft.rows import WorkedRows
 from gvm_trainer.sft.tokens import ExampleTokenizer
 from gvm_trainer.steps.starting_point import go_back, prepare, uploader_of
 
 logger = logging.getLogger(__name__)
-
-_SFT_AGAIN = SpecProblem(
-    "spec.sft", "a release before 0.10.0 began this phase with other examples, so it starts again from the first step"
-)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -116,7 +113,7 @@ class LeaderSetup:
     def repeats_sft(self) -> bool:
         """Whether the run was stopped during `sft`, with examples that cannot be found again."""
         checkpoint = self.checkpoints.latest()
-        return bool(self.pins.earlier_examples and checkpoint) and not self._has_finished_sft()
+        return checkpoint is not None and not self._has_finished_sft() and not names_examples(checkpoint)
 
     async def prepare_run(self, held_out: dict[str, PromptSet]) -> RunData:
         """Read the examples of `sft`, and check that the run directory can begin or continue with these inputs."""
@@ -151,7 +148,7 @@ class LeaderSetup:
             refusal = error
         with as_invalid_input():
             rows = await self._worked_rows(held_out)
-            checksum = (self.pins.earlier_examples or rows.checksum) if rows else None
+            checksum = rows.checksum if rows else None
             inputs = await asyncio.to_thread(describe_inputs, spec, run.path, self.training, held_out, sft=checksum)
         warning = await prepare(self.job, run.path, self.checkpoints, self._startup, inputs)
         if refusal is not None:  # only now, because a changed field is the better reason
@@ -235,8 +232,8 @@ class LeaderSetup:
             )
             if inputs.code and self.checkpoints.until is None:
                 await asyncio.to_thread(check_continuation, self.job, RunDirectory(self.settings.run_dir), inputs)
-        if data.examples and self.pins.earlier_examples:  # from now on, edits are noticed in today's reading
-            inputs = inputs.model_copy(update={"sft": data.examples.rows.checksum})
+        if data.examples and (checkpoint := self.checkpoints.latest()) and not names_examples(checkpoint):
+            inputs = inputs.model_copy(update={"sft": data.examples.rows.checksum})  # edits are noticed from now on
         # The record is replaced once the checkpoint has loaded, so later starts find nothing to say.
         return inputs, [*successions(recorded_manifest(RunDirectory(self.settings.run_dir).job), self.job), *warnings]
 
@@ -282,7 +279,7 @@ class LeaderSetup:
     def _examples(self, rows: WorkedRows, tokenizer: ExampleTokenizer) -> Examples:
         """The examples with which the run began. Only a run without a record of them tokenises any."""
         checkpoint = self.checkpoints.latest()
-        if checkpoint is not None and self.pins.earlier_examples is None and (checkpoint / FILE).exists():
+        if checkpoint is not None and names_examples(checkpoint):
             return resumed_examples(rows, tokenizer, checkpoint, is_finished=self._has_finished_sft())
         if self._has_finished_sft():  # training_prompts.bin has all that is still needed
             return Examples(rows=rows, tokenizer=tokenizer, used=rows.places[:0])
@@ -290,7 +287,7 @@ class LeaderSetup:
         examples = choose_examples(rows, tokenizer, num_vocab=num_vocab, on_progress=self._startup.stage)
         warnings = end_token_warnings(tokenizer, locate(tokenizer.spec.model).weights)
         return replace(
-            examples, warnings=[*warnings, *examples.warnings], changes=[_SFT_AGAIN] if self.repeats_sft else []
+            examples, warnings=[*warnings, *examples.warnings], changes=[SFT_AGAIN] if self.repeats_sft else []
         )
 
     def _has_finished_sft(self) -> bool:

@@ -92,6 +92,8 @@ def _run() -> None:
         _log_bandwidth(gang)
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model, pins)
+        if pins.tokenizer:  # a checkpoint's has the template that the job had then
+            tokenizer.chat_template = load_tokenizer(job.spec.model).chat_template
         pins = with_date(pins, job.spec.model, tokenizer)
         training, held_out, pins = _load_prompts(job, tokenizer, settings, pins) if gang.is_leader else (None, {}, pins)
         for warning in check_auxiliary_models(job.spec, tokenizer) if gang.is_leader else ():

@@ -16,6 +16,7 @@ from gvm_api.trial import TRIAL
 from gvm_checks.job_checks import check_job
 from gvm_runs.directory import RunDirectory
 from gvm_runs.pins import NEW_RUN, RunPins
+from gvm_trainer.checkpoints.migrations.loss_unit import with_loss_unit
 from gvm_trainer.checkpoints.pins import find_pins
 
 
@@ -45,23 +46,40 @@ def pins(job: GVMTrainingJob, run_dir: Path) -> RunPins:
 
 
 @pytest.mark.parametrize(
-    ("archive", "has_own_tokenizer", "has_plain_scale"),
-    [("0.4.0", True, True), ("0.7.0", True, True), ("0.8.0", None, True), ("kinds/0.12.0-gvm_auto", None, None)],
+    ("archive", "left_out", "markers"),
+    [("0.1.0", (), ()), ("0.7.0", (), ()), ("kinds/0.12.0-gvm_auto", (), ()), ("0.13.0", None, ())],
 )
-def test_the_checkpoints_of_each_release_show_what_it_fixed(
-    tmp_path: Path, archive, has_own_tokenizer, has_plain_scale
-):
+def test_the_checkpoints_of_each_release_show_what_it_fixed(tmp_path: Path, archive, left_out, markers):
     run_dir = unpack(NEWEST.parent / f"{archive}.tar.gz", tmp_path) / "run"
-    tokenizer = has_own_tokenizer and str(run_dir / "checkpoints/iteration-000004/model")
-    assert pins(job_of(tmp_path), run_dir) == RunPins(
-        left_out=(),
-        has_own_tokenizer=has_own_tokenizer,
-        has_plain_scale=has_plain_scale,
-        omits_markers=False,
-        is_new=False,
-        tokenizer=tokenizer,
-    )
+    tokenizer = str(run_dir / "checkpoints/iteration-000004/model")
+    expected = RunPins(left_out=left_out, markers=markers, is_new=False, tokenizer=tokenizer)
+    assert pins(job_of(tmp_path), run_dir) == expected
     assert pins(job_of(tmp_path), tmp_path / "empty") == NEW_RUN
+
+
+def test_a_damaged_tokenizer_gives_way_to_that_of_the_checkpoint_before(tmp_path: Path) -> None:
+    run = RunDirectory(unpack(NEWEST, tmp_path) / "run")
+    shutil.copytree(run.checkpoint(4), run.checkpoint(6))
+    (run.checkpoint(6) / "model/tokenizer.json").write_text("{")
+    assert pins(job_of(tmp_path), run.path).tokenizer == str(run.checkpoint(4) / "model")
+
+
+@pytest.mark.parametrize(
+    ("archive", "recorded", "is_converted"),
+    [
+        ("0.2.0", {}, True),
+        ("0.12.0", {}, True),
+        ("kinds/0.12.0-gvm_auto", {}, False),
+        ("0.13.0", {}, False),
+        ("0.13.0", {"pins": {"hasPlainScale": True}}, True),
+    ],
+)
+def test_a_run_of_a_retired_policy_gets_the_unit_of_its_loss(tmp_path: Path, archive, recorded, is_converted) -> None:
+    run = RunDirectory(unpack(NEWEST.parent / f"{archive}.tar.gz", tmp_path) / "run")
+    if recorded:
+        (run.checkpoint(4) / "model/gvm_checkpoint.json").write_text(json.dumps(recorded))
+    unit = with_loss_unit(NEW_RUN, run.checkpoint(4), run.read_job().spec, response_length=8).loss_unit
+    assert unit > 1 if is_converted else unit == 1
 
 
 def test_the_mirror_decides_on_an_empty_volume(tmp_path: Path, adapter: Path, earlier: RunDirectory) -> None:

@@ -123,8 +123,10 @@ def _note_markers(problems: Problems, spec: JobSpec, pins: RunPins, dataset: Dat
     """Users' own rewards may give such words a meaning."""
     names = problems.rewards or spec.reward.deciding_first
     deciding = next(part for part in spec.reward.resolved_parts if part.name == names[0])
-    if pins.omits_markers and deciding.needs_answer and problems.data.answer_field:
+    if deciding.needs_answer and problems.data.answer_field:
         problems.note_markers(dataset.system_prompt)
+        if pins.markers is not None:
+            problems.markers &= frozenset(pins.markers)
     else:
         problems.markers = frozenset()
 

@@ -27,6 +27,7 @@ from gvm_trainer.checkpoints.inputs import (
     replaced_models,
     same_models,
 )
+from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
 from gvm_trainer.checkpoints.public_job import public_content
 from gvm_trainer.process.termination import as_invalid_input
 
@@ -136,7 +137,7 @@ def check_identity(job: GVMTrainingJob, inputs: RunInputs, run_dir: Path, checkp
         job_text=_text(folder / JOB),
         is_same_run=checkpoint_run_id in ("", run_id(run_dir)),
         inputs_text=_text(checkpoint / RunInputs.FILE),
-        inputs=inputs,
+        inputs=comparable(inputs, _text(checkpoint / ORIGIN)),
     )
     if not checkpoint_run_id and not _is_readable(identity.job_text):
         return ""  # such a run continues with the job as it is now

@@ -14,6 +14,7 @@ from gvm_runs.inputs import RunInputs
 from gvm_runs.rewind import Rewind, due_rewind
 from gvm_trainer.checkpoints import Checkpoints, rewinding
 from gvm_trainer.checkpoints.identity import check_identity
+from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.mirror.restoring import restore
@@ -50,6 +51,8 @@ async def prepare(
         notes.append(await restore(bucket, job, inputs, run_dir, checkpoints, outage, startup.stage))
     if all_damaged is not None and checkpoints.latest() is None:
         raise all_damaged
+    if inputs.sft and (checkpoint := checkpoints.latest()) is not None:
+        inputs = comparable(inputs, (checkpoint / ORIGIN).read_text())
     with as_invalid_input():
         rewind = due_rewind(job, run)
         if rewind is None:

@@ -26,7 +26,7 @@ from gvm_trainer.weight_sync.probes import Sampled, sampled_in
 
 
 class Updater:
-    """Trains on an iteration's rollouts. `has_plain_scale` is that of the run's `RunPins`."""
+    """Trains on an iteration's rollouts. `loss_unit` is that of the run's `RunPins`."""
 
     def __init__(
         self,
@@ -37,10 +37,9 @@ class Updater:
         collective: Collective,
         reporter: Reporter,
         parity: ParityCheck,
-        has_plain_scale: bool = False,
+        loss_unit: float = 1.0,
     ) -> None:
-        self._has_trl_scale = spec.allocation.selects and not has_plain_scale
-        self._spec, self._estimator, self._extensions = spec, estimator, extensions
+        self._spec, self._estimator, self._extensions, self._loss_unit = spec, estimator, extensions, loss_unit
         self._collective, self._reporter, self._parity = collective, reporter, parity
         self._watch = UpdateWatch(has_own_loss="loss" in spec.algorithm.own_functions)
 
@@ -112,7 +111,9 @@ class Updater:
         num_updates = self._spec.algorithm.updates_per_iteration
         mini_batches = _split(batch.groups, num_updates)
         replayed = [stored for extension in self._extensions for stored in extension.replayed(batch, mini_batches)]
-        scale = trl_scale(batch.groups, replayed, estimator, group_size=group_size) if self._has_trl_scale else 1.0
+        scale = 1.0
+        if self._spec.allocation.selects:
+            scale = trl_scale(batch.groups, replayed, estimator, group_size=group_size) / self._loss_unit
         return [
             training_samples(
                 groups, estimator, focus=batch.plan.focus, group_size=group_size, replayed=stored, scale=scale

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from gvm_api.errors import refusals
 from gvm_api.spec import JobSpec
 from gvm_runs.inputs import pins_of_checkpoint
-from gvm_runs.pins import NEW_RUN
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.prompts.job_problems import read_problems
 
 MARKERS = st.dictionaries(
@@ -110,6 +110,13 @@ def test_a_reward_of_the_users_own_and_a_run_of_an_earlier_release_keep_their_ro
     resumed = pins_of_checkpoint(b"{}", json.dumps({"pins": NEW_RUN.recorded().model_dump(mode="json")}).encode())
     cases = [{"reward": {"type": "python", "function": "a:b"}}, {"pins": earlier}, {"pins": resumed}]
     assert [sum(map(len, read(rows, **case)[:2])) for case in cases] == [33, 33, 30]
+
+
+def test_a_resumed_run_only_leaves_out_the_words_that_it_has_pinned():
+    rows = sums(30) + rows_with({"proof": 3, "None": 4})
+    unlisted = pins_of_checkpoint(b"{}", json.dumps({"pins": {"omitsMarkers": True}}).encode())
+    cases = (RunPins(markers=("proof",)), unlisted)
+    assert [sum(map(len, read(rows, pins=pins)[:2])) for pins in cases] == [34, 30]
 
 
 @pytest.mark.parametrize(

@@ -15,10 +15,11 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.checksums import SUMS, sums_text
 from gvm_runs.disk.storage import replace_text
-from gvm_runs.inputs import ModelOrigin, RunInputs, pins_of_checkpoint
+from gvm_runs.inputs import RunInputs, pins_of_checkpoint
 from gvm_runs.pins import RunPins
 from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
+from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.checkpoints.mirror.fetching import Fetch, OnProgress, discard_downloads
@@ -73,7 +74,7 @@ async def pins_in_mirror(bucket: Bucket, outage: Outage) -> RunPins | None:
         InvalidInputError: the store refuses.
         OutageError: it fails until the deadline.
     """
-    return await _from_newest(bucket, outage, pins_of_checkpoint, "loop.json", f"model/{ModelOrigin.FILE}")
+    return await _from_newest(bucket, outage, pins_of_checkpoint, "loop.json", ORIGIN)
 
 
 async def job_in_mirror(bucket: Bucket, outage: Outage) -> GVMTrainingJob | None:
@@ -198,7 +199,7 @@ class _Restore:
         return Identity(
             place=self.bucket.url,
             job_text=await self._read_text(key, sizes),
-            inputs=self.inputs,
+            inputs=comparable(self.inputs, await self._read_text(f"{folder}/{ORIGIN}", sizes)),
             inputs_text=await self._read_text(f"{folder}/{RunInputs.FILE}", sizes),
             is_same_run=is_same_run,
         )
