@@ -30,7 +30,7 @@ from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.messages import SamplingParams
-from gvm_trainer.weight_sync import HttpWeightSync
+from gvm_trainer.weight_sync.staged import HttpWeightSync
 
 WAYS = ("merged", "adapter")
 NUM_SAMPLES, NUM_TOKENS = 32, 32

@@ -32,11 +32,11 @@ from gvm_trainer.engine.collective import Collective, open_collective
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.weight_sync import FilesystemWeightSync, SyncResult, WeightSyncError
-from gvm_trainer.weight_sync.contract import Weights, WeightShape
+from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightShape, WeightSyncError
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 from gvm_trainer.weight_sync.probes import PROBE_TOKENS, probe_every_server
+from gvm_trainer.weight_sync.staged import FilesystemWeightSync
 
 _ROOT = Path(__file__).parents[1]
 

@@ -31,7 +31,7 @@ from gvm_api.load import load_job
 from gvm_api.spec import API_VERSION, KIND
 from gvm_runs.directory import RunDirectory
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.weight_sync import HttpWeightSync
+from gvm_trainer.weight_sync.staged import HttpWeightSync
 
 _TOKENIZER = Path(__file__).parents[1] / "examples/arithmetic/policy"
 _CONCURRENCY, _DRY, _ENDLESS = 64, 16, "="

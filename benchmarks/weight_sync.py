@@ -34,8 +34,8 @@ from transformers import AutoModelForCausalLM
 
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.weight_sync import HttpWeightSync
 from gvm_trainer.weight_sync.contract import WeightShape
+from gvm_trainer.weight_sync.staged import HttpWeightSync
 
 
 class LoadedWeights:

@@ -23,7 +23,7 @@ from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.prompts.tokenizer import load_tokenizer
-from gvm_trainer.sft.examples import load_examples
+from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
 
 OnStep = Callable[[float, float], None]
 """Gets the loss and the gradient norm."""
@@ -111,7 +111,9 @@ _SIDES = {"gvm": _gvm, "trl": _trl}
 
 def _measure(side: str, spec: JobSpec) -> dict[str, Any]:
     tokenizer, steps = load_tokenizer(spec.model), []
-    batches = list(load_examples(spec, tokenizer, *load_prompts(spec, tokenizer)).batches())
+    training, held_out = load_prompts(spec, tokenizer)
+    examples = choose_examples(read_examples(spec, training, held_out), example_tokenizer(spec, tokenizer, training))
+    batches = list(examples.batches())
     _SIDES[side](spec, batches, lambda loss, _: steps.append((loss, time.perf_counter(), time.process_time())))
     losses, wall, cpu = zip(*steps, strict=True)
     return {

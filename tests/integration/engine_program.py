@@ -23,7 +23,7 @@ from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
-from gvm_trainer.engine.update_gate import UpdateGate
+from gvm_trainer.engine.update_stats import UpdateGate
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.process.stopping import StoppedError
 

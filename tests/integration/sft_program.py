@@ -12,7 +12,7 @@ from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.sft.examples import load_examples
+from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
 
 SAMPLE = TrainingSample(
     key=("1", "main", 0),
@@ -28,7 +28,9 @@ SAMPLE = TrainingSample(
 def case(file, gang):
     spec, out = load_job(file).spec, file.with_suffix("")
     tokenizer, engine = load_tokenizer(spec.model), build_engine(spec, gang)
-    batches = load_examples(spec, tokenizer, *load_prompts(spec, tokenizer)).batches()
+    training, held_out = load_prompts(spec, tokenizer)
+    rows = read_examples(spec, training, held_out)
+    batches = choose_examples(rows, example_tokenizer(spec, tokenizer, training)).batches()
     engine.save_model(str(out / "initial"))
     steps = [engine.sft_update(batch if gang.is_leader else None, spec.sft.learning_rate) for batch in batches]
     engine.finish_sft()

@@ -18,7 +18,8 @@ from transformers import AutoTokenizer
 from vllm_servers import start_server
 
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.rollouts.client import RolloutClient, SampleRequest
+from gvm_tasks.datatypes.completion import SampleRequest
+from gvm_trainer.rollouts.client import RolloutClient
 
 pytestmark = [pytest.mark.servers, pytest.mark.slow]
 

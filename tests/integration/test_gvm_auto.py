@@ -16,7 +16,7 @@ from gvm_api.spec import JobSpec
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.method.estimator.choice import estimator_of
-from gvm_trainer.method.predictor import token_counts
+from gvm_trainer.method.predictor import features
 from gvm_trainer.method.tuning import tuner
 from gvm_trainer.method.tuning.reading import Reading
 from gvm_trainer.steps.update import Updater
@@ -189,7 +189,7 @@ def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, own_parts
 
 @pytest.mark.slow
 def test_a_resumed_run_counts_the_tokens_that_its_first_prompts_selected(monkeypatch):
-    monkeypatch.setattr(token_counts, "_NUM_SELECTED", 4)  # the sums have only ten tokens that vary
+    monkeypatch.setattr(features, "_NUM_SELECTED", 4)  # the sums have only ten tokens that vary
     allocation = {"policy": "gvm_auto", "samplesPerPrompt": 2}
     weights, lines = trained({"allocation": allocation, "algorithm.maxIterations": 8, "storage.keepLast": 3})
     for folder in (RUN.final_model, RUN.checkpoint(6), RUN.checkpoint(8)):

@@ -16,9 +16,10 @@ from gvm_cli.run.ports import free_ports
 from gvm_trainer.engine.fingerprint import fingerprints_of
 from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.weight_sync import FilesystemWeightSync, WeightSyncError
 from gvm_trainer.weight_sync.arrival import Arrival
+from gvm_trainer.weight_sync.contract import WeightSyncError
 from gvm_trainer.weight_sync.fingerprints import Fingerprinted
+from gvm_trainer.weight_sync.staged import FilesystemWeightSync
 
 pytestmark = [pytest.mark.servers, pytest.mark.slow]
 

@@ -37,7 +37,7 @@ from gvm_api.resolved import CPU_BLOCK_SIZE
 from gvm_api.spec import JobSpec, LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE
-from gvm_tasks.datatypes.completion import Completion
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.engine.fingerprint import fingerprint
@@ -45,19 +45,16 @@ from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.records.prefix_cache import tokens_prefilled
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
-from gvm_trainer.rollouts.messages import NotDrawn, Stop
-from gvm_trainer.weight_sync import (
-    FilesystemWeightSync,
-    HttpWeightSync,
-    WeightSync,
-    WeightSyncError,
-)
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.messages import NotDrawn, SamplingParams, Stop
+from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.weight_sync.arrival import Arrival
+from gvm_trainer.weight_sync.contract import WeightSync, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl
 from gvm_trainer.weight_sync.fingerprints import Fingerprinted
 from gvm_trainer.weight_sync.parity import Difference
 from gvm_trainer.weight_sync.shards import Shard
+from gvm_trainer.weight_sync.staged import FilesystemWeightSync, HttpWeightSync
 from gvm_vllm import engine_facts
 
 pytestmark = pytest.mark.servers

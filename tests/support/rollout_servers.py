@@ -10,8 +10,9 @@ from typing import Any
 import httpx2
 import numpy as np
 
-from gvm_tasks.datatypes.completion import Completion
-from gvm_trainer.rollouts.client import RolloutClient, SampleRequest, SamplingParams
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.messages import SamplingParams
 
 A, B = "http://a:8000", "http://b:8000"
 

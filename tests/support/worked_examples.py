@@ -10,7 +10,7 @@ from transformers import PreTrainedTokenizerFast
 
 from gvm_api.load import validate_job
 from gvm_tasks.prompts.loading import load_prompts
-from gvm_trainer.sft.examples import load_examples
+from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.tokens import parts_of
 
 TURNS = (
@@ -53,7 +53,8 @@ def spec_of(rows, changes=None):
 
 def examples_of(rows, changes=None, template=None):
     spec, tokenizer = spec_of(rows, changes), tokenizer_with(template)
-    return load_examples(spec, tokenizer, *load_prompts(spec, tokenizer))
+    training, held_out = load_prompts(spec, tokenizer)
+    return choose_examples(read_examples(spec, training, held_out), example_tokenizer(spec, tokenizer, training))
 
 
 def said(role, content, **others):

@@ -1,21 +1,24 @@
 """Rank 0: puts together the parts that `loop` drives, and runs it."""
 
+import asyncio
+import os
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from typing import NamedTuple
+from importlib import import_module
+from typing import get_args
 
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.cost import Prices
+from gvm_api.errors import InvalidInputError
 from gvm_api.job_file.small_data import fitted
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.trial import TRIAL, Trial
 from gvm_runs.continuation import history_to_resume
 from gvm_runs.directory import RunDirectory
-from gvm_runs.inputs import RunInputs
 from gvm_runs.pins import RunPins
-from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.mixture import largest_draw
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source, decided_sets
 from gvm_tasks.prompts.tokenizer import end_of_turn
@@ -23,42 +26,28 @@ from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.checkpoints.migrations.loss_unit import with_loss_unit
-from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.checkpoints.pins import date_warnings
+from gvm_trainer.checkpoints.room import Sizes, check_room
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.factory.training import build_estimator, build_schedule, open_extensions
 from gvm_trainer.leader_setup import LeaderSetup
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.method.estimator.weighting import Estimator
 from gvm_trainer.method.extension import Extension
-from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.peers import Connect, Wake, connect_to_peers
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.prometheus import LearnerMetrics
-from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records
-from gvm_trainer.sft.examples import Examples
 from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.steps.collapse_guard import CollapseGuard, task_fingerprint
 from gvm_trainer.steps.evaluation import Evaluator
 from gvm_trainer.steps.update import Updater
-from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.weight_sync.colocation import Room, Turns, for_updates, takes_turns, with_gpu_turns
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.policy_sync import PolicySync
-
-
-class _Method(NamedTuple):
-    """How the job samples, and how samples become a gradient."""
-
-    schedule: Schedule
-    estimator: Estimator
-    extensions: list[Extension]
-    parts: list[Part]
-    """Whatever of this has a state, in the order in which it is saved."""
 
 
 async def lead(
@@ -128,29 +117,68 @@ async def _build_loop(
     text = ResponseText(setup.tokenizer, spec.reward, spec.rollout.stop)
     environment, environment_checksum = await setup.open_environment(text, reward, reporter)
     inputs, input_warnings = await setup.complete_inputs(data, reward, environment_checksum)
-    method = await _open_method(setup, environment, reporter, prices, inputs.code)
-    checkpointer = _checkpointer(setup, inputs, data.examples, method.parts, mirror, reporter)
-    reward_watch = RewardWatch(
+    known_rates = await setup.known_rates(reporter)
+    estimator = _estimator(setup, prices)
+    schedule, schedule_parts = build_schedule(
         spec,
-        text,
-        needs_positive_rewards=method.estimator.advantage.needs_positive_rewards,
-        verifier=reward,
+        estimator,
+        prices,
+        client=client,
+        environment=environment,
+        allocator=setup.peers.allocator,
+        collective=collective,
+        reporter=reporter,
+        known_rates=known_rates.rates if known_rates else None,
     )
+    estimator = replace(estimator, strata=schedule.strata)
+    extensions = await open_extensions(
+        setup.stack,
+        spec,
+        estimator,
+        engine=collective.engine,
+        prices=prices,
+        tokenizer=setup.tokenizer,
+        training=setup.training,
+        code_checksum=inputs.code,
+        services=setup.services,
+        warn=reporter.warn,
+    )
+    parts: list[Part | None] = [ModelRecord.of(spec.model), data.examples, *schedule_parts, known_rates]
+    checkpointer = Checkpointer(
+        spec=spec,
+        job_file=setup.settings.job_file,
+        run_dir=setup.settings.run_dir,
+        checkpoints=setup.checkpoints,
+        inputs=inputs,
+        pins=setup.pins,
+        repeats_sft=setup.repeats_sft,
+        mirror=mirror,
+        records=setup.records,
+        reporter=reporter,
+        collective=collective,
+        allocator=setup.peers.allocator,
+        parts=[*filter(None, parts), *(part for extension in extensions for part in extension.parts)],
+        tokenizer=setup.tokenizer,
+        training=setup.training,
+        sft_fingerprints=data.examples.fingerprints if data.examples else (),
+    )
+    needs_positive_rewards = estimator.advantage.needs_positive_rewards
+    reward_watch = RewardWatch(spec, text, needs_positive_rewards=needs_positive_rewards, verifier=reward)
     loop = TrainingLoop(
         spec=spec,
         training=setup.training,
         upcoming=UpcomingPrompts(
             setup.training.prompts,
             spec.algorithm.prompts_per_iteration,
-            method.schedule.anticipated,
+            schedule.anticipated,
             beside_training=spec.algorithm.max_staleness > 0,
         ),
-        schedule=method.schedule,
+        schedule=schedule,
         reward_watch=reward_watch,
         updater=Updater(
             spec,
-            method.estimator,
-            method.extensions,
+            estimator,
+            extensions,
             collective=for_updates(collective, spec),
             reporter=reporter,
             parity=parity,
@@ -184,73 +212,39 @@ async def _build_loop(
         ],
     )
     await setup.go_back()
-    return loop, method.extensions
+    return loop, extensions
 
 
-async def _open_method(
-    setup: LeaderSetup, environment: Environment, reporter: Reporter, prices: Prices, code_checksum: str
-) -> _Method:
-    known_rates = await setup.known_rates(reporter)
+def _estimator(setup: LeaderSetup, prices: Prices) -> Estimator:
+    """The job's estimator. Adam remembers the scale of the gradients, so a resumed run keeps its length and unit."""
     with as_invalid_input():
         estimator = build_estimator(setup.spec, prices)
-        if setup.checkpoints.next_iteration > 1:  # Adam remembers the scale of the gradients, so a new limit keeps it
+        if setup.checkpoints.next_iteration > 1:
             first = history_to_resume(setup.job, RunDirectory(setup.settings.run_dir)).first_trained
             estimator = replace(estimator, response_length=first.spec.rollout.max_response_tokens)
     if (checkpoint := setup.checkpoints.latest()) is not None:
         setup.pins = with_loss_unit(setup.pins, checkpoint, setup.spec, response_length=estimator.response_length)
-    schedule, schedule_parts = build_schedule(
-        setup.spec,
-        estimator,
-        prices,
-        client=setup.peers.client,
-        environment=environment,
-        allocator=setup.peers.allocator,
-        collective=setup.collective,
-        reporter=reporter,
-        known_rates=known_rates.rates if known_rates else None,
-    )
-    estimator = replace(estimator, strata=schedule.strata)
-    extensions = await open_extensions(
-        setup.stack,
-        setup.spec,
-        estimator,
-        engine=setup.collective.engine,
-        prices=prices,
-        tokenizer=setup.tokenizer,
-        training=setup.training,
-        code_checksum=code_checksum,
-        services=setup.services,
-        warn=reporter.warn,
-    )
-    parts: list[Part] = [*extensions, schedule, *schedule_parts]
-    if known_rates:
-        parts.append(known_rates)
-    return _Method(schedule, estimator, extensions, parts)
+    return estimator
 
 
-def _checkpointer(
-    setup: LeaderSetup,
-    inputs: RunInputs,
-    examples: Examples | None,
-    parts: list[Part],
-    mirror: Uploader | None,
-    reporter: Reporter,
-) -> Checkpointer:
-    return Checkpointer(
-        spec=setup.spec,
-        job_file=setup.settings.job_file,
-        run_dir=setup.settings.run_dir,
-        checkpoints=setup.checkpoints,
-        inputs=inputs,
-        pins=setup.pins,
-        repeats_sft=setup.repeats_sft,
-        mirror=mirror,
-        records=setup.records,
-        reporter=reporter,
-        collective=setup.collective,
-        allocator=setup.peers.allocator,
-        parts=[ModelRecord.of(setup.spec.model), *([examples] if examples else []), *parts],
-        tokenizer=setup.tokenizer,
-        training=setup.training,
-        sft_fingerprints=examples.fingerprints if examples else (),
-    )
+async def train_or_try(loop: TrainingLoop) -> None:
+    """Run the loop, or a trial with its parts.
+
+    Raises:
+        InvalidInputError: there is no such trial, or the run directory belongs to a run that has trained.
+        StorageError: the volume cannot hold the run's checkpoints.
+    """
+    trial = os.environ.get(TRIAL)
+    if not trial:
+        engine = loop.checkpointer.collective.engine
+        sizes = Sizes.of(loop.spec, *engine.num_parameters, is_bfloat16=engine.is_bfloat16)
+        await asyncio.to_thread(check_room, loop.spec, sizes, loop.checkpointer.run_dir)
+        await loop.run()
+        return
+    if trial not in get_args(Trial) or loop.checkpointer.checkpoints.latest() is not None:
+        run_dir = loop.checkpointer.run_dir
+        raise InvalidInputError(
+            "", f"{TRIAL} is {trial!r} for {run_dir}, but only gvm probe, doctor and eval set it", "unset it"
+        )
+    # Imported here, because training does not need their libraries.
+    await getattr(import_module(f"gvm_trainer.trials.{trial}"), trial)(loop)

@@ -1,16 +1,21 @@
 """Rank 0's connections to the rollout servers and the allocator."""
 
+import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from hashlib import blake2b
+from pathlib import Path
 
 from gvm_api import env
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.env import LearnerEnv, weights_dir
+from gvm_api.spec import GVMTrainingJob, WeightSyncSpec
 from gvm_host.concurrency import in_background
-from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.allocation.client import AllocatorClient, allocator_of
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.weight_sync import WeightSync
-from gvm_trainer.weight_sync.choice import weight_sync
+from gvm_trainer.weight_sync.contract import WeightSync
+from gvm_trainer.weight_sync.nccl import CudaEndpoint, NcclWeightSync
+from gvm_trainer.weight_sync.staged import FilesystemWeightSync, HttpWeightSync
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,12 +58,43 @@ async def connect_to_peers(
         )
     )
     await stack.enter_async_context(in_background(client.heartbeat.run()))
-    allocator = await stack.enter_async_context(
-        AllocatorClient(
-            settings.allocator_url,
-            job=job.metadata.name,
-            token=settings.allocator_token,
-            timeout_seconds=spec.allocator.request_timeout_seconds,
-        )
-    )
+    allocator = await stack.enter_async_context(allocator_of(job, settings))
     return Peers(client=client, allocator=allocator, sync=sync)
+
+
+def weight_sync(spec: WeightSyncSpec, settings: LearnerEnv, *, mid_response: bool) -> WeightSync:
+    """Create the backend named by `spec`. No job asks nccl to sync in `mid_response`.
+
+    Raises:
+        WeightSyncError: nccl was requested without a CUDA device or its library.
+    """
+    if spec.backend == "nccl":
+        return NcclWeightSync(settings.rollout_urls, endpoint=CudaEndpoint(), timeout_seconds=spec.timeout_seconds)
+    if spec.backend == "filesystem":
+        return FilesystemWeightSync(
+            settings.rollout_urls,
+            directory=settings.run_dir / "weights",
+            timeout_seconds=spec.timeout_seconds,
+            mid_response=mid_response,
+        )
+    return HttpWeightSync(
+        settings.rollout_urls,
+        directory=_own_directory(settings.run_dir),
+        advertise_host=settings.weights_host,
+        port=settings.weights_port,
+        bind_host="127.0.0.1" if settings.weights_host == "127.0.0.1" else "",
+        timeout_seconds=spec.timeout_seconds,
+        mid_response=mid_response,
+    )
+
+
+def _own_directory(run_dir: Path) -> Path:
+    """An empty directory for the shards of this run. What a killed learner left there is deleted.
+
+    It is not in the run directory, which may be a slow shared volume.
+    """
+    name = blake2b(str(run_dir.absolute()).encode(), digest_size=8).hexdigest()
+    directory = weights_dir() / f"gvm-weights-{name}"
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
+    return directory

@@ -14,6 +14,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.outages import Outage
+from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
@@ -31,7 +32,6 @@ from gvm_tasks.prompts.template_date import with_date
 from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_tasks.prompts.vocabulary import check_tokens
 from gvm_trainer.checkpoints.mirror.bucket import connect
-from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.pins import find_pins, with_mirrored_settings
 from gvm_trainer.checkpoints.shared_volume import check_shared
 from gvm_trainer.engine.collective import open_collective
@@ -56,20 +56,16 @@ _ALL_STOPPING = timedelta(seconds=60)
 """Time within which all ranks get the request to stop. If only one pod is evicted, the operator stops the others."""
 
 
+@termination_message()
 def main() -> None:
     """Run one rank, and record how it ends."""
-    with termination_message():
-        _run()
-
-
-def _run() -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     for client in ("httpx", "httpx2"):  # they would log every request for images, for samples, and to the model hub
         logging.getLogger(client).setLevel(logging.WARNING)
     settings = env.learner_env()
     job = job_to_run(settings.job_file, settings.run_dir)
-    if os.environ.get(TRIAL) == "eval":
-        job = _without_teacher(job)
+    if os.environ.get(TRIAL) == "eval":  # needs no teacher, which the file keeps because `rewardWeight` needs one
+        job = with_value(job, "spec.algorithm.teacher", None)
     with as_invalid_input():
         check_settings(job, RunDirectory(settings.run_dir))
         job = with_mirrored_settings(job, settings.run_dir, partial(_mirror_outage, job, settings))
@@ -86,14 +82,15 @@ def _run() -> None:
     measures = LearnerMetrics(job) if gang.is_leader else None
     stop_serving = _serve_metrics(measures, settings) if measures else None
     if job.spec.learner.replicas > 1:
-        check_shared(settings.run_dir, gang.rank, partial(_all_gather, gang))
+        check_shared(settings.run_dir, gang.rank, gang.all_gather)
     room = _share_gpus(gang, job.spec, settings) if job.spec.rollout.shares_gpus else Room()
     if job.spec.learner.replicas > 1:
         _log_bandwidth(gang)
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model, pins)
-        if pins.tokenizer:  # a checkpoint's has the template that the job had then
-            tokenizer.chat_template = load_tokenizer(job.spec.model).chat_template
+        if pins.tokenizer:  # a checkpoint's has the templates that the job had then
+            start = load_tokenizer(job.spec.model)
+            tokenizer.chat_template, tokenizer.response_template = start.chat_template, start.response_template
         pins = with_date(pins, job.spec.model, tokenizer)
         training, held_out, pins = _load_prompts(job, tokenizer, settings, pins) if gang.is_leader else (None, {}, pins)
         for warning in check_auxiliary_models(job.spec, tokenizer) if gang.is_leader else ():
@@ -124,7 +121,7 @@ def _run() -> None:
 @contextmanager
 def _mirror_outage(job: GVMTrainingJob, settings: env.LearnerEnv) -> Iterator[Outage]:
     with reported_startup(job, settings) as startup:
-        yield startup.outage("the mirror", has_worked=(settings.run_dir / OWNER).exists(), condition="Mirrored")
+        yield startup.mirror_outage(settings.run_dir)
 
 
 def _check_starting_models(spec: JobSpec, *, is_new: bool) -> None:
@@ -140,12 +137,6 @@ def _check_starting_models(spec: JobSpec, *, is_new: bool) -> None:
                 check_adapter(source.adapter)
 
 
-def _without_teacher(job: GVMTrainingJob) -> GVMTrainingJob:
-    """The job without its teacher, which evaluation does not need. The file keeps it, as `rewardWeight` needs one."""
-    algorithm = job.spec.algorithm.model_copy(update={"teacher": None})
-    return job.model_copy(update={"spec": job.spec.model_copy(update={"algorithm": algorithm})})
-
-
 def _load_prompts(
     job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv, pins: RunPins
 ) -> tuple[PromptSet, dict[str, PromptSet], RunPins]:
@@ -158,12 +149,6 @@ def _load_prompts(
     return load_with_progress(job, settings, partial(hub.patiently, load))
 
 
-def _all_gather(gang: Gang, local: list[str]) -> list[list[str]]:
-    gathered = [local] * gang.size
-    dist.all_gather_object(gathered, local, group=gang.control)
-    return gathered
-
-
 def _log_bandwidth(gang: Gang) -> None:
     """Log the bandwidth between nodes, because NCCL falls back from InfiniBand to sockets without a warning."""
     slowest = min(rank.bytes_per_second for rank in survey(gang.device, gang.control))
@@ -173,9 +158,7 @@ def _log_bandwidth(gang: Gang) -> None:
 
 def _share_gpus(gang: Gang, spec: JobSpec, settings: env.LearnerEnv) -> Room:
     """Wait for the servers, which load first, and take the room that they leave on the GPUs."""
-    rooms = [asyncio.run(make_room(settings.rollout_urls, spec)) if gang.is_leader else Room()]
-    dist.broadcast_object_list(rooms, src=0, group=gang.control)
-    (room,) = rooms
+    room = gang.all_gather(asyncio.run(make_room(settings.rollout_urls, spec)) if gang.is_leader else Room())[0]
     room.keep_within(gang.device)
     if gang.is_leader:
         how = "take turns on the GPUs" if room.sleeping else f"stay on the GPUs, of which servers hold {room.taken:.0%}"

@@ -144,7 +144,7 @@ def test_each_file_of_the_last_upload_renews_its_deadline(run_in, store, monkeyp
         await upload(key, file)
 
     monkeypatch.setattr(run.bucket, "upload", works_at_the_second_attempt)
-    monkeypatch.setattr(run.uploader, "_deadline_seconds", 0.5)
+    monkeypatch.setattr(run.uploader, "deadline_seconds", 0.5)
     run.finish()
     assert checkpoint_names(store) == ["final", "iteration-000001", "iteration-000002"]
 

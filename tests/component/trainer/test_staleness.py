@@ -87,7 +87,7 @@ def test_only_with_a_lead_do_the_servers_load_in_mid_response(tmp_path, stalenes
         async with AsyncExitStack() as stack:
             return await peers.connect_to_peers(stack, load_job(file), settings, None, None)
 
-    assert asyncio.run(connected()).sync._mid_response is mid_response
+    assert asyncio.run(connected()).sync.mid_response is mid_response
 
 
 @pytest.mark.parametrize("staleness", [0, 1, 2])

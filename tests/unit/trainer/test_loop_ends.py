@@ -26,7 +26,7 @@ from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.records.stopwatch import Stopwatch
-from gvm_trainer.rollouts.client import RolloutError
+from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.run_state import RunState
 from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.weight_sync.probes import probe_contexts

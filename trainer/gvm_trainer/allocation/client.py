@@ -7,17 +7,16 @@ import errno
 import logging
 import time
 from collections.abc import Awaitable, Sequence
-from types import TracebackType
 from typing import Any, Self
 
 import httpx2
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt, wait_exponential
 
-from gvm_api import wire
+from gvm_api import env, wire
 from gvm_api.base import Contract
 from gvm_api.errors import InvalidInputError
 from gvm_api.progress import Progress
-from gvm_api.spec import AllocationSpec, Family
+from gvm_api.spec import AllocationSpec, Family, GVMTrainingJob
 from gvm_runs.disk.storage import StorageError
 from gvm_trainer.allocation.journal import JournalEntry, Route
 from gvm_trainer.process import stopping
@@ -55,9 +54,6 @@ class AllocatorClient:
     """One job's allocator over HTTP.
 
     Args:
-        url: URL of the service.
-        job: name of the job.
-        token: the job's bearer token.
         timeout_seconds: time limit for one attempt.
         attempts: number of attempts before a request fails. With the default, the delays add up to about ten minutes,
             because Kubernetes takes five to replace the pod of a lost node.
@@ -93,21 +89,12 @@ class AllocatorClient:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self._http.aclose()
 
     async def wait_until_ready(self, timeout_seconds: float) -> None:
-        """Wait until the allocator answers, e.g. because its pod has no node yet.
-
-        Raises:
-            AllocatorError: this took longer than `timeout_seconds`. The message names the last cause.
-        """
-        try:
-            await wait_for(self._why_not_ready, timeout_seconds)
-        except TimeoutError as error:
-            raise AllocatorError(str(error)) from error
+        """Wait until the allocator answers, whose pod may have no node yet. Raises AllocatorError like `wait_for`."""
+        await wait_for(self._why_not_ready, timeout_seconds, AllocatorError)
 
     async def _why_not_ready(self) -> str:
         try:
@@ -128,9 +115,16 @@ class AllocatorClient:
             raise InvalidInputError("spec.allocation.policy", error.detail) from error
 
     async def observe(self, request: wire.ObserveRequest) -> wire.ObserveResponse | None:
-        """Report results. Each report counts once. None if the learner is stopping and gets no answer."""
-        answer = await self._report("/observations", request)
-        return None if answer is None else wire.ObserveResponse.model_validate(answer)
+        """Report results, which count once. None if a stop does not wait for it: the journal delivers it later."""
+        sending, deadline = self._change("/observations", request), time.monotonic() + _REPORT_SECONDS
+        try:
+            answer = await stopping.interruptible(sending, when=lambda: time.monotonic() > deadline)
+        except stopping.StoppedError, AllocatorError:  # it may also have missed an earlier report
+            if not stopping.is_requested():
+                raise
+            self._has_missed_a_report = True
+            return None
+        return wire.ObserveResponse.model_validate(answer)
 
     async def plan(self, request: wire.PlanRequest) -> wire.Plan:
         """Divide a budget among prompts."""
@@ -175,17 +169,6 @@ class AllocatorClient:
     async def progress(self, progress: Progress) -> None:
         """Report the run's progress."""
         await self._send("PUT", "/progress", _json(progress))
-
-    async def _report(self, route: Route, request: wire.Mutation) -> Any:
-        """Send a change that training does not wait for during a stop, because the journal delivers it later."""
-        sending, deadline = self._change(route, request), time.monotonic() + _REPORT_SECONDS
-        try:
-            return await stopping.interruptible(sending, when=lambda: time.monotonic() > deadline)
-        except stopping.StoppedError, AllocatorError:  # it may also have missed an earlier report
-            if not stopping.is_requested():
-                raise
-            self._has_missed_a_report = True
-            return None
 
     def _change(self, route: Route, request: wire.Mutation | wire.RegisterJob) -> Awaitable[Any]:
         """Enter a change in the journal at once, and return its request."""
@@ -233,6 +216,12 @@ class AllocatorClient:
             return response.json() if response.content else None
         except ValueError as error:  # e.g. a proxy's error page
             raise _UnavailableError(f"the answer is not JSON: {response.text[:200]}") from error
+
+
+def allocator_of(job: GVMTrainingJob, settings: env.LearnerEnv) -> AllocatorClient:
+    """The client for the allocator at the address in a learner's environment."""
+    url, seconds = settings.allocator_url, job.spec.allocator.request_timeout_seconds
+    return AllocatorClient(url, job=job.metadata.name, token=settings.allocator_token, timeout_seconds=seconds)
 
 
 def _json(body: Contract) -> str:

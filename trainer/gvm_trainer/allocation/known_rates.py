@@ -1,5 +1,6 @@
 """What `allocation.knownRates` says about each prompt. How far to trust it is left to the allocator."""
 
+import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -15,10 +16,11 @@ from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.rate_cells import as_results
 from gvm_tasks.rollout_logs import LoggedAcceptance, key_of, read_log
 from gvm_tasks.rollout_logs.matching import LogMatcher
+from gvm_trainer.allocation.saved_arrays import FloatArray
 
 FIELD = "spec.allocation.knownRates"
+OTHER_RATES = f"{FIELD}: these are not the rates with which this run started"
 
-Floats = NDArray[np.float64]
 Progress = Callable[[int, int], None]
 
 
@@ -29,7 +31,7 @@ class KnownRates:
     keys: NDArray[np.uint64]
     """`key_of` the IDs, ascending."""
 
-    results: Floats
+    results: FloatArray
     """Accepted and all samples, shape (prompts, 2)."""
 
     summary: str
@@ -38,7 +40,12 @@ class KnownRates:
     warnings: tuple[SpecProblem, ...]
     """Warnings to show once: prompts without a match, and doubts about the log."""
 
-    def results_for(self, ids: Sequence[str]) -> tuple[Floats, Floats]:
+    @property
+    def checksum(self) -> str:
+        """SHA-256 of keys and results."""
+        return hashlib.sha256(self.keys.astype("<u8").tobytes() + self.results.astype("<f8").tobytes()).hexdigest()
+
+    def results_for(self, ids: Sequence[str]) -> tuple[FloatArray, FloatArray]:
         """Accepted and all samples of each prompt. Both are 0 if nothing is known."""
         accepted, samples = _look_up(self.keys, self.results, map(key_of, ids)).T
         return accepted, samples
@@ -62,10 +69,8 @@ def load_known_rates(
     doubts: list[str] = []
     try:
         if rates_spec.column is not None:
-            results, source = (
-                _results_from_column(sets, rates_spec.column, rates_spec.samples),
-                f"the column {rates_spec.column!r}",
-            )
+            results = _results_from_column(sets, rates_spec.column, rates_spec.samples)
+            source = f"the column {rates_spec.column!r}"
         else:
             results, source, doubts = _results_from_log(spec, sets, on_progress)
     except ValueError as error:
@@ -110,14 +115,14 @@ def _training_sets(spec: JobSpec) -> Sequence[Problems]:
     return read_problems(spec, is_wanted=lambda data: getattr(data, "hold_out", None) is not None).training
 
 
-def _look_up(keys: NDArray[np.uint64], results: Floats, wanted: Iterable[int | None]) -> Floats:
+def _look_up(keys: NDArray[np.uint64], results: FloatArray, wanted: Iterable[int | None]) -> FloatArray:
     """The rows of `results` for the wanted keys, and zeros for those that are not among the ascending `keys`."""
     asked = np.fromiter((key or 0 for key in wanted), np.uint64)
     places = np.minimum(np.searchsorted(keys, asked), keys.size - 1)
     return np.where((keys[places] == asked)[:, None], results[places], 0.0)
 
 
-def _results_from_column(sets: Sequence[Problems], column: str, worth: int) -> Floats:
+def _results_from_column(sets: Sequence[Problems], column: str, worth: int) -> FloatArray:
     """Each problem's results from a column. Sources without the column have no known rates."""
     has_column = [problems.rows.has(column) for problems in sets]
     if not any(has_column):
@@ -132,7 +137,9 @@ def _results_from_column(sets: Sequence[Problems], column: str, worth: int) -> F
     return np.fromiter(results, np.dtype((np.float64, 2)))
 
 
-def _results_from_log(spec: JobSpec, sets: Sequence[Problems], on_progress: Progress) -> tuple[Floats, str, list[str]]:
+def _results_from_log(
+    spec: JobSpec, sets: Sequence[Problems], on_progress: Progress
+) -> tuple[FloatArray, str, list[str]]:
     """Each problem's results, where they are from in words, and warnings."""
     rates_spec, matcher = spec.allocation.known_rates, LogMatcher(sets)
     assert rates_spec is not None

@@ -74,11 +74,10 @@ class Identity:
                     f"{self.place} holds a run whose {name} is {difference}",
                     f"change that back to continue the run, or {fix}",
                 )
-        warnings = (
-            [SpecProblem("", f"the run continues with other settings than it had: {', '.join(differences)}")]
-            if differences
-            else []
-        )
+        warnings = []
+        if differences:
+            changed = ", ".join(differences)
+            warnings.append(SpecProblem("", f"the run continues with other settings than it had: {changed}"))
         if self.inputs is not None:
             recorded = self._recorded_inputs()
             # A run finds its own examples in an edited file, see `resumed_examples`.
@@ -170,11 +169,6 @@ def _may_have_moved(before: str | None, now: str | None) -> bool:
     """For runs without fingerprints: whether two paths end alike, and are not both hub IDs."""
     if not (before and now):
         return False
-    is_alike = _model_name(before) == _model_name(now)
+    old, new = (_MODEL_NAME.search(str(PurePosixPath(path))) for path in (before, now))
+    is_alike = old is not None and new is not None and old[0] == new[0]
     return is_alike and any(path.count("/") != 1 or path.startswith((".", "/")) for path in (before, now))
-
-
-def _model_name(path: str) -> str:
-    match = _MODEL_NAME.search(str(PurePosixPath(path)))
-    assert match is not None
-    return match[0]

@@ -8,7 +8,7 @@ from gvm_runs.inputs import ModelInput, RunInputs
 
 UNRECORDED = SpecProblem(
     "",
-    "the run began before release 0.6.0, so whether its local models and evaluation sets have changed cannot be "
+    "the run has no record of its inputs, so whether its local models and evaluation sets have changed cannot be "
     "checked; they are recorded from now on",
 )
 OTHER_EXAMPLES = "the examples are not those with which this run started"

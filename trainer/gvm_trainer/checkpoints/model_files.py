@@ -20,9 +20,7 @@ def complete(directory: Path, *, turn_end: int | None) -> None:
       would use a wrong base frequency for positions, without an error.
     - A response ends where it did during training.
 
-    Args:
-        directory: the folder, with model and tokenizer.
-        turn_end: the token that ended responses besides the model's own EOS, see `tokenizer.end_of_turn`.
+    `turn_end` is the token that ended responses besides the model's own EOS, see `tokenizer.end_of_turn`.
     """
     mode = (directory / "tokenizer_config.json").stat().st_mode
     for weights in directory.glob("*.safetensors"):

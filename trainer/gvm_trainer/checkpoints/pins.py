@@ -49,11 +49,5 @@ def date_warnings(pins: RunPins, run_dir: Path) -> list[SpecProblem]:
     recorded, date = pins_of_run(RunDirectory(run_dir)), pins.template_date
     if recorded is None or date is None or recorded.template_date == date:
         return []
-    return [
-        SpecProblem(
-            "",
-            "the chat template contains the date, and the checkpoint has no record of the day on which the run began, "
-            "as before release 0.10.0",
-            f"from now on its prompts have {date:%Y-%m-%d}",
-        )
-    ]
+    reason = "the chat template contains the date, and the checkpoint has no record of the day on which the run began"
+    return [SpecProblem("", reason, f"from now on its prompts have {date:%Y-%m-%d}")]

@@ -22,9 +22,8 @@ from gvm_runs.history import HISTORY, History
 from gvm_runs.rewind import Rewind
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror import layout
-from gvm_trainer.checkpoints.mirror.bucket import Bucket
+from gvm_trainer.checkpoints.mirror.bucket import Bucket, retried
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
-from gvm_trainer.checkpoints.mirror.retrying import retried
 from gvm_trainer.process.termination import as_invalid_input
 
 logger = logging.getLogger(__name__)

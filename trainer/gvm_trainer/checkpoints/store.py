@@ -11,12 +11,12 @@ import json
 import logging
 import shutil
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Annotated, Any, Self
 
-from pydantic import BaseModel, Field, ValidationError, field_serializer
+from pydantic import Field, ValidationError, field_serializer
 
 from gvm_api.base import Contract
 from gvm_api.errors import InvalidInputError
@@ -91,12 +91,6 @@ class LoopState(Contract):
     @field_serializer("metrics_line")
     def _as_in_the_file(self, record: IterationRecord) -> dict[str, Any]:
         return record.figures()
-
-
-class _Head(BaseModel):
-    """The part of loop.json that every release can read."""
-
-    format: int = FORMAT
 
 
 class Checkpoints:
@@ -189,7 +183,8 @@ class Checkpoints:
             text = (path / _LOOP).read_text()
             return LoopState.read(text)
         except (FileNotFoundError, ValueError) as error:
-            if isinstance(error, ValidationError) and (version := _format(text)) > FORMAT:
+            version = json.loads(text).get("format") if isinstance(error, ValidationError) else None
+            if isinstance(version, int) and version > FORMAT:
                 raise InvalidInputError(
                     "",
                     f"{path} is from a later release (format {version}, and this release reads up to {FORMAT})",
@@ -288,34 +283,18 @@ def write_final(run_dir: Path, write: Callable[[Path], None]) -> Path:
     return _commit(RunDirectory(run_dir).final_model, write)
 
 
-def _format(text: str) -> int:
-    """The version of a checkpoint whose loop.json has this text. 0 if it says nothing readable."""
-    try:
-        return _Head.model_validate_json(text).format
-    except ValidationError:
-        return 0
-
-
 def _commit(final: Path, write: Callable[[Path], None], *, needed_bytes: int | None = None) -> Path:
     """Let `write` fill a directory, and rename it once everything is on disk. Replaces an existing one."""
-    # Failures are explained before the files are removed, while the disk is still full.
-    with ExitStack() as stack, writing(final, needed_bytes=needed_bytes):
-        temporary = stack.enter_context(_temporary_directory(final))
-        write(temporary)
-        publish(temporary, final)
-    return final
-
-
-@contextmanager
-def _temporary_directory(final: Path) -> Iterator[Path]:
-    """An empty directory beside `final`, of which nothing is left unless the block calls `publish`."""
     temporary = final.with_name(f".writing-{final.name}")
-    _remove_incomplete(final.parent)
     try:
-        temporary.mkdir(parents=True)
-        yield temporary
-    finally:
+        with writing(final, needed_bytes=needed_bytes):
+            _remove_incomplete(final.parent)
+            temporary.mkdir(parents=True)
+            write(temporary)
+            publish(temporary, final)
+    finally:  # after `writing` has explained a failure, while the disk was still full
         shutil.rmtree(temporary, ignore_errors=True)
+    return final
 
 
 def publish(temporary: Path, final: Path) -> None:

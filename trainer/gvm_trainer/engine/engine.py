@@ -20,21 +20,25 @@ from deepspeed.runtime.zero.partition_parameters import ZeroParamStatus
 from torch import Tensor, nn
 
 from gvm_api import resolved
-from gvm_api.spec import AlgorithmSpec, JobSpec, ModelSpec
+from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_runs.disk.checksums import Sums
 from gvm_tasks.datatypes.samples import SequenceScore, TokenSequence, TrainingSample
 from gvm_tasks.images.placement import ModelInput
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
-from gvm_trainer.engine.forward_checks import ForwardChecks
+from gvm_trainer.engine.forward_checks import check_forward_passes
 from gvm_trainer.engine.gang import Gang, Tensors
-from gvm_trainer.engine.gathering import by_sequence, gather_rows
 from gvm_trainer.engine.grad_norms.gradients import require_closed_form
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.engine.learning_rate import learning_rate
 from gvm_trainer.engine.loading import ModelLoader
-from gvm_trainer.engine.measurements import Measurements
+from gvm_trainer.engine.measurements import (
+    collate_scoring,
+    measure_prompt_features,
+    measure_scores,
+    measure_sketches,
+)
 from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.fusion import Fusion
@@ -43,15 +47,13 @@ from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
 from gvm_trainer.engine.optimizer import build_optimizer, step_if_finite
-from gvm_trainer.engine.scatter import Shard, scatter
-from gvm_trainer.engine.scoring_batch import collate_scoring
+from gvm_trainer.engine.scatter import Shard, by_sequence, gather_rows, scatter
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.sketches import HeadSketch
 from gvm_trainer.engine.state.optimizer_state import reset_moments
 from gvm_trainer.engine.state.random_states import seed_everything
-from gvm_trainer.engine.state.saved_state import load_reference, load_state, save_state
-from gvm_trainer.engine.update_gate import UpdateGate
-from gvm_trainer.engine.update_stats import UpdateStats
+from gvm_trainer.engine.state.saved_state import load_state, save_state
+from gvm_trainer.engine.update_stats import UpdateGate, UpdateStats
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
@@ -63,7 +65,7 @@ from gvm_trainer.process.stopping import StoppedError
 class Engine:
     """The policy, its optimiser, and the frozen reference policy if the loss needs it.
 
-    Create it with `factory.engine.build_engine`. `hooks_of` is called once the policy is loaded, and may `load_frozen`.
+    Create it with `factory.engine.build_engine`. `hooks_of` is called once the policy is loaded, and may use `loader`.
     """
 
     def __init__(
@@ -79,19 +81,19 @@ class Engine:
         # Uses the gang's process group. Sharded loading must know its size before the first engine exists.
         deepspeed.init_distributed(dist_backend=dist.get_backend())
         self.config = deepspeed_config(spec.learner, is_bfloat16=self.is_bfloat16, num_ranks=gang.size)
-        self._loader = ModelLoader(spec, self.config, device=gang.device, dtype=self._dtype)
+        self.loader = ModelLoader(spec, self.config, device=gang.device, dtype=self._dtype)
         self.loss = loss_of(spec.algorithm)
-        policy = self._loader.starting_model()
+        policy = self.loader.starting_model()
         if spec.allocation.has_two_stages:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
-        self._loader.add_adapter(policy)
+        self.loader.add_adapter(policy)
         if spec.learner.gradient_checkpointing and policy.model.supports_gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.enable_recomputation(offload=offload)
         optimizer = build_optimizer(policy, spec.learner)
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
-        self.reference, self._tuned_reference = self._loader.reference(self.policy)
+        self.reference, self._tuned_reference = self.loader.reference(self.policy)
         self._hooks = list(hooks_of(self))
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
@@ -99,23 +101,23 @@ class Engine:
         self.fusion: Fusion | None = None
         if spec.learner.compile:
             self._begin_update(0.0)
-            self.fusion = checked_fusion(
-                self.policy, spec.learner, gang.device, shares_prefixes=self.shares_prefixes, warn=self.warnings.append
-            )
+            checked = checked_fusion(self.policy, spec.learner, gang.device, shares_prefixes=self.shares_prefixes)
+            if isinstance(checked, Fusion):
+                self.fusion = checked
+            else:
+                self.warnings.append(checked)
 
     def _check_forward_passes(self) -> None:
         self.engine.eval()
-        checks = ForwardChecks(
-            policy=self.policy, auxiliary_models=self.auxiliary_models, gang=self.gang, dtype=self._dtype
+        policy, took_rows = self.policy, self.policy.takes_rows
+        self.shares_prefixes, self.warnings = check_forward_passes(
+            policy, self.auxiliary_models, self.gang, self._dtype
         )
-        if self.policy in checks.pad_models_with_a_state() and isinstance(self.reference, nn.Module):
+        if took_rows and not policy.takes_rows and isinstance(self.reference, nn.Module):
             cast(TokenLogprobs, self.reference).pad_sequences()
-        checks.check_logits()
-        self.shares_prefixes = checks.can_share_prefixes()
-        self.warnings = checks.warnings
         if self.spec.learner.zero_stage == 3:  # a checkpoint may replace the weights that these checks have gathered
             self.engine.optimizer.empty_partition_cache()
-        if warning := kernel_warning(self.policy.model.config, self.gang.device):
+        if warning := kernel_warning(policy.model.config, self.gang.device):
             self.warnings.append(warning)
 
     @property
@@ -148,13 +150,15 @@ class Engine:
                     raise StoppedError
                 self.engine.set_gradient_accumulation_boundary(number == len(shard))
                 batch = batch.to(self.gang.device)
-                reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
+                with torch.no_grad():  # first, while there are no activations in memory
+                    reference_logprobs = None if self.reference is None else self.reference(batch).logprobs
                 scores, measured = self._forward(batch)
                 rows.append(measured)
                 loss, stats = self.loss(scores, batch, reference_logprobs)
                 logprobs.append(scores.logprobs.detach())
                 if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
-                    loss = _cancelling_step(loss, scores)
+                    # With a gradient of NaN, every kind of optimiser drops the gradients that it has accumulated.
+                    loss = loss + scores.logprobs.sum() * math.nan
                 self._backward(loss)
                 total += torch.cat([loss.detach().double().reshape(1), stats.stacked()])
         grad_norm = step_if_finite(self.engine)
@@ -250,16 +254,10 @@ class Engine:
             sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]), may_share=may_share
         )
 
-    @property
-    def _measurements(self) -> Measurements:
-        """Not kept, because a reference cycle would keep sharded loading switched on after the engine's last use."""
-        parameters = self.spec.allocation.grad_norm.parameters
-        return Measurements(policy=self.policy, gang=self.gang, parameters=parameters, gathered=self.gathered)
-
     def head_sketch(self) -> HeadSketch:
         """The run's random maps, on this rank's device."""
         num_vocab, width = whole_shape(self.policy.head.weight)
-        return HeadSketch(num_vocab=num_vocab, width=width, seed=self.spec.algorithm.seed).to(self.gang.device)
+        return HeadSketch(num_vocab=num_vocab, width=width, seed=self.spec.algorithm.seed, device=self.gang.device)
 
     def score(
         self,
@@ -271,14 +269,8 @@ class Engine:
     ) -> tuple[list[SequenceScore], list[float]]:
         """Log-probabilities, gradient norms, and ‖Σ_b c[b, k]·g_b‖² for each column of `coefficients`.
 
-        All are empty except on the leader.
-
-        Args:
-            sequences: B sequences.
-            coefficients: [B, K], or None for no sums.
-            with_norms: False only computes log-probabilities, which takes a single forward pass.
-            dither: see `dithered`.
-            seed: the same.
+        All are empty except on the leader. `coefficients` are [B, K] for B sequences, or None for no sums. Without
+        `with_norms`, this takes a single forward pass. `dithered` explains `dither` and `seed`.
         """
         self.engine.eval()
         sequences = sequences or ()
@@ -290,8 +282,9 @@ class Engine:
         )
         is_old = self.spec.algorithm.old_logprobs == "learner"  # those must be rounded as in the updates
         fused = self.fusion.active() if self.fusion and not (with_norms or dither) and is_old else nullcontext()
+        kind = self.spec.allocation.grad_norm.parameters if with_norms else None
         with dithered(self.policy, dither, seed, self.gang.device), fused:
-            return self._measurements.scores(shard, sequences, with_norms=with_norms)
+            return measure_scores(self.policy, self.gang, shard, sequences, parameters=kind, gathered=self.gathered)
 
     def prompt_features(self, prompts: Sequence[ModelInput] | None) -> np.ndarray | None:
         """Features of each prompt from the final hidden states (the head's inputs), float32 [m, D] with D at most 256.
@@ -301,12 +294,12 @@ class Engine:
         """
         self.engine.eval()
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
-        return self._measurements.prompt_features(self._scatter_tokens(sequences, may_share=False))
+        return measure_prompt_features(self.policy, self.gang, self._scatter_tokens(sequences, may_share=False))
 
     def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
         """Sketches [B, K] of the sequences' score gradients, from a forward pass alone. None except on the leader."""
         self.engine.eval()
-        return self._measurements.sketches(self._scatter_tokens(sequences or ()), self.head_sketch())
+        return measure_sketches(self.policy, self.gang, self._scatter_tokens(sequences or ()), self.head_sketch())
 
     def survey(self) -> list[RankFacts]:
         """What each rank runs on, see `hardware`."""
@@ -315,10 +308,7 @@ class Engine:
     def each_weight(self, trained_only: bool = False) -> Iterator[tuple[str, Tensor]]:
         """Every weight under its Hugging Face name, gathered from all ranks until the next one is requested.
 
-        All ranks must iterate over all of them, because each weight is gathered when it is reached.
-
-        Args:
-            trained_only: return only the matrices of an adapter, if there is one; see `adapter.weights`.
+        All ranks must iterate over all of them. `adapter.weights` explains `trained_only`.
         """
         for weight in weights(self.policy.model, trained_only=trained_only):
             with self.gathered(weight.parameters):
@@ -365,7 +355,7 @@ class Engine:
         """Restore what `save_state` wrote. The result of `sft` as the KL reference may come from another checkpoint."""
         self.num_updates = load_state(self.engine, self.gang, Path(directory))
         if self._tuned_reference is not None:
-            load_reference(self._tuned_reference, Path(reference or directory))
+            self._tuned_reference.load(Path(reference or directory))
 
     def leave_gpu(self) -> None:
         """Move everything that is kept between updates to the host's memory, until `take_gpu`."""
@@ -387,17 +377,6 @@ class Engine:
             for parameter in model.parameters():
                 if not parameter.requires_grad:
                     parameter.data = parameter.data.to(device)
-
-    def load_frozen(self, spec: ModelSpec) -> TokenLogprobs:
-        """Load a model that is not trained, sharded like the policy."""
-        return self._loader.frozen(spec)
-
-    def _reference_logprobs(self, tokens: TokenBatch) -> Tensor | None:
-        if self.reference is None:
-            return None
-        with torch.no_grad():
-            scores = self.reference(tokens)
-        return scores.logprobs
 
     @property
     def num_parameters(self) -> tuple[int, int]:
@@ -428,8 +407,3 @@ class Engine:
         if any(getattr(parameter, "ds_status", None) is ZeroParamStatus.INFLIGHT for parameter in parameters):
             self.engine.optimizer.empty_partition_cache()
         return deepspeed.zero.GatheredParameters(list(parameters))  # type: ignore[no-any-return]  # no type hints
-
-
-def _cancelling_step(loss: Tensor, scores: TokenScores) -> Tensor:
-    """A loss whose gradient is NaN. Every kind of optimiser then drops the gradients that it has accumulated."""
-    return loss + scores.logprobs.sum() * math.nan

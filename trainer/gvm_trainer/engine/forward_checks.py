@@ -1,66 +1,58 @@
 """Tries the learner's shortcuts on the loaded models before training: packing, its own logits, and shared prefixes.
 
-Every method is collective. The reference policy is like the policy, so it needs no checks of its own.
+All ranks take part. The reference policy is like the policy, so it needs no checks of its own.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from functools import partial
 
+import numpy as np
 import torch
-import torch.distributed as dist
 
 from gvm_api.errors import SpecProblem
 from gvm_api.spec.teacher import blaming_the_teacher
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.logits_check import check_logits
-from gvm_trainer.engine.model.packing_check import carries_state
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
-from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
+from gvm_trainer.engine.model.prefix_check import TOLERANCE, kernel_fault, model_fault, relative_error
+from gvm_trainer.losses.batching import collate_sequences
 
 
-@dataclass(kw_only=True, slots=True)
-class ForwardChecks:
-    """The checks of models that are in evaluation mode, and the warnings that they have given."""
+def check_forward_passes(
+    policy: TokenLogprobs, others: Sequence[TokenLogprobs], gang: Gang, dtype: torch.dtype
+) -> tuple[bool, list[SpecProblem]]:
+    """Whether the models can share prefixes, and warnings. Those that mix packed sequences get padded ones from now on.
 
-    policy: TokenLogprobs
-    auxiliary_models: Sequence[TokenLogprobs]
-    gang: Gang
-    dtype: torch.dtype
-    warnings: list[SpecProblem] = field(default_factory=list)
+    The models must be in evaluation mode.
+    """
+    modules = [policy, *others]
+    for module in modules:
+        if module.takes_rows and any(gang.all_gather(carries_state(module, gang.device, dtype))):
+            module.pad_sequences()
+    warnings = check_logits(policy, gang.device, dtype)  # all ranks have the same weights, and so the same result
+    with blaming_the_teacher():
+        for module in others:
+            warnings += check_logits(module, gang.device, dtype)
+    if not all(module.takes_rows for module in modules):
+        return False, warnings
+    for check in (partial(kernel_fault), *(partial(model_fault, module) for module in modules)):
+        if fault := next(filter(None, gang.all_gather(check(gang.device, dtype))), None):
+            reason = f"the learner does not share prefixes, which makes it slower, because {fault}"
+            return False, [*warnings, SpecProblem("", reason)]
+    return True, warnings
 
-    def pad_models_with_a_state(self) -> list[TokenLogprobs]:
-        """Stop packing for the models that turn out to mix sequences, and return them."""
-        padded = []
-        for module in (self.policy, *self.auxiliary_models):
-            if module.takes_rows and any(self._of_all_ranks(carries_state(module, self.gang.device, self.dtype))):
-                module.pad_sequences()
-                padded.append(module)
-        return padded
 
-    def check_logits(self) -> None:
-        """All ranks have the same weights and tokens, and so the same result."""
-        self.warnings += check_logits(self.policy, self.gang.device, self.dtype)
-        with blaming_the_teacher():
-            for module in self.auxiliary_models:
-                self.warnings += check_logits(module, self.gang.device, self.dtype)
-
-    def can_share_prefixes(self) -> bool:
-        """Whether all models give the same results with shared prefixes."""
-        modules = [self.policy, *self.auxiliary_models]
-        if not all(module.takes_rows for module in modules):
-            return False
-        of_models = [partial(model_fault, module) for module in modules]
-        for check in (partial(kernel_fault), *of_models):
-            for fault in self._of_all_ranks(check(self.gang.device, self.dtype)):
-                if fault:
-                    self.warnings.append(
-                        SpecProblem("", f"the learner does not share prefixes, which makes it slower, because {fault}")
-                    )
-                    return False
-        return True
-
-    def _of_all_ranks[T](self, result: T) -> list[T]:
-        results = [result] * self.gang.size
-        dist.all_gather_object(results, result, group=self.gang.control)
-        return results
+@torch.no_grad()
+def carries_state(module: TokenLogprobs, device: torch.device, dtype: torch.dtype) -> bool:
+    """Whether a short sequence's hidden states depend on the sequence before it. All ranks must call this."""
+    num_vocab = module.model.config.get_text_config().vocab_size
+    *others, last = np.split(np.random.default_rng(0).integers(min(num_vocab, 100), size=18, dtype=np.int32), [8, 16])
+    hidden = []
+    for other in others:
+        sequences = [
+            TokenSequence(prompt_token_ids=(int(tokens[0]),), response_token_ids=tokens[1:]) for tokens in (other, last)
+        ]
+        batch = collate_sequences(sequences).to(device)
+        hidden.append(batch.at_contexts(module(batch, without_head=True))[-1])
+    return relative_error(*hidden) > TOLERANCE[dtype]

@@ -104,6 +104,12 @@ class Gang:
         parts = [rows, *(load(bytes(self._receive(rank))) for rank in range(1, self.size))]
         return {name: torch.cat([part[name] for part in parts]) for name in rows}
 
+    def all_gather[T](self, value: T, group: dist.ProcessGroup | None = None) -> list[T]:
+        """The values of all ranks, on every rank."""
+        values = [value] * self.size
+        dist.all_gather_object(values, value, group=group or self.control)
+        return values
+
     def decide(self, decision: bool) -> bool:
         """The leader's decision, on every rank."""
         flag = torch.tensor(int(decision))

@@ -12,7 +12,6 @@ def learning_rate(spec: JobSpec, *, num_updates: int, position: int) -> float:
     transformers.
 
     Args:
-        spec: the job.
         num_updates: optimiser steps so far, which the warm-up counts.
         position: mini-batches so far, including those with nothing to train on. The schedule counts these, so that it
             ends with the run, and is the same for all policies.

@@ -25,7 +25,7 @@ class ModelLoader:
         self._spec, self._config, self._device, self._dtype = spec, config, device, dtype
         # While this object exists, transformers shards a ZeRO-3 model while loading it, so no rank ever holds all of
         # it.
-        self._sharded_loading = _sharded_loading(config) if spec.learner.zero_stage == 3 else None
+        self._sharded_loading = HfDeepSpeedConfig(config) if spec.learner.zero_stage == 3 else None  # type: ignore[no-untyped-call]  # transformers
         self._source = locate(spec.model)
 
     def starting_model(self) -> TokenLogprobs:
@@ -86,7 +86,3 @@ class ModelLoader:
         engine, *_ = deepspeed.initialize(model=model, config=config)
         engine.eval()
         return engine  # type: ignore[no-any-return]  # DeepSpeed has no type hints
-
-
-def _sharded_loading(config: dict[str, Any]) -> object:
-    return HfDeepSpeedConfig(config)  # type: ignore[no-untyped-call]  # transformers has no type hints here

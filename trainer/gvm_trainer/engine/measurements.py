@@ -1,8 +1,10 @@
-"""Passes through the policy that change no weight: log-probabilities, gradient norms, prompt features and sketches."""
+"""Passes through the policy that change no weight: log-probabilities, gradient norms, prompt features and sketches.
+
+All ranks call a function with their shard, and the leader gets the result, which `Engine` describes.
+"""
 
 import math
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -11,90 +13,88 @@ import torch.distributed as dist
 from torch import Tensor
 
 from gvm_tasks.datatypes.samples import SequenceScore, TokenSequence
-from gvm_trainer.engine.gang import Gang, Tensors
-from gvm_trainer.engine.gathering import by_sequence, gather_rows
-from gvm_trainer.engine.grad_norms.gradients import NormParameters, score_batch
+from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.grad_norms.gradients import Gathered, NormParameters, score_batch
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.model.adapter import adapter_parameters
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prompt_features import pool_hidden_states, projection
-from gvm_trainer.engine.scatter import Shard
-from gvm_trainer.engine.scoring_batch import ScoringBatch
+from gvm_trainer.engine.scatter import Shard, by_sequence, gather_rows
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.losses.batching import TokenBatch
+from gvm_trainer.losses.batching import TokenBatch, token_tensors
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Measurements:
-    """All ranks call a method with their shard, and the leader gets the result. `Engine` describes the results."""
+@dataclass(frozen=True, kw_only=True)
+class ScoringBatch(TokenBatch):
+    """B sequences to score."""
 
-    policy: TokenLogprobs
-    gang: Gang
-    parameters: NormParameters
-    """The parameters whose gradient norm is measured."""
-    gathered: Callable[[Sequence[Tensor]], AbstractContextManager[object]]
-    """`Engine.gathered`."""
+    coefficients: Tensor
+    """[B, K] float32, each sequence's coefficients in K signed sums."""
 
-    def scores(
-        self, shard: Shard[ScoringBatch], sequences: Sequence[TokenSequence], *, with_norms: bool
-    ) -> tuple[list[SequenceScore], list[float]]:
-        """See `Engine.score`."""
-        signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
-        scored = [self._score_batch(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
-        gathered = self.gang.gather(
-            {name: torch.cat([batch_scores[name] for batch_scores in scored]).cpu() for name in scored[0]}
-        )
-        sums: list[float] = []
-        if signed is not None:
-            dist.reduce(signed.sums, 0)
-            sums = signed.sq_norms().tolist()
-        if not self.gang.is_leader:
-            return [], []
-        logprobs = by_sequence(gathered["logprobs"], shard, sequences)
-        norms = shard.in_order(gathered["grad_norms"].tolist())
-        rows = zip(logprobs, norms, shard.num_computed, strict=True)
-        return [SequenceScore(row, norm if with_norms else None, num) for row, norm, num in rows], sums
 
-    @torch.no_grad()
-    def prompt_features(self, shard: Shard[TokenBatch]) -> np.ndarray | None:
-        """See `Engine.prompt_features`."""
-        rows = []
-        for batch in shard:
-            tokens = batch.to(self.gang.device)
-            rows.append(pool_hidden_states(self.policy(tokens, without_head=True), tokens))
-        matrix = projection(rows[0].shape[1], self.gang.device)
-        return gather_rows(self.gang, shard, rows if matrix is None else [features @ matrix for features in rows])
+def collate_scoring(sequences: Sequence[TokenSequence], coefficients: np.ndarray) -> ScoringBatch:
+    """Sequences with their coefficients [B, K] as a batch. Without sequences it has one token and no response."""
+    rows = coefficients if sequences else np.zeros((1, coefficients.shape[1]))
+    return ScoringBatch(**token_tensors(sequences), coefficients=torch.from_numpy(rows).float())
 
-    @torch.no_grad()
-    def sketches(self, shard: Shard[TokenBatch], maps: HeadSketch) -> np.ndarray | None:
-        """See `Engine.sketch`."""
-        sums = []
-        for batch in shard:
-            sums.append(SketchSum(maps, num_samples=len(batch.lengths)))
-            self.policy(batch.to(self.gang.device), sums[-1])
-        return gather_rows(self.gang, shard, [sketch_sum.sketches() for sketch_sum in sums])
 
-    def _score_batch(self, batch: ScoringBatch, signed: SignedGradientSum | None, *, with_norms: bool) -> Tensors:
-        """Log-probabilities [R], and gradient norms [B], which are NaN unless requested."""
-        if not with_norms:
+def measure_scores(
+    policy: TokenLogprobs,
+    gang: Gang,
+    shard: Shard[ScoringBatch],
+    sequences: Sequence[TokenSequence],
+    *,
+    parameters: NormParameters | None,
+    gathered: Gathered,
+) -> tuple[list[SequenceScore], list[float]]:
+    """See `Engine.score` and `score_batch`. Without `parameters`, no gradient norms are measured."""
+    signed = None
+    if num_columns := next(iter(shard)).coefficients.shape[1]:
+        shape = whole_shape(policy.head.weight)
+        if parameters == "adapter":
+            shape = (sum(math.prod(whole_shape(matrix)) for matrix in adapter_parameters(policy.model)),)
+        signed = SignedGradientSum(num_columns=num_columns, shape=shape, device=gang.device)
+
+    def score(batch: ScoringBatch) -> tuple[Tensor, Tensor]:
+        if parameters is None:
             with torch.no_grad():
-                logprobs = self.policy(batch).logprobs
-            return {"logprobs": logprobs, "grad_norms": logprobs.new_full((len(batch.lengths),), math.nan)}
-        scored = score_batch(
-            self.policy,
-            batch,
-            parameters=self.parameters,
-            gathered=self.gathered,
-            signed_sum=signed,
-            coefficients=None if signed is None else batch.coefficients,
+                logprobs = policy(batch).logprobs
+            return logprobs, logprobs.new_zeros(len(batch.lengths))
+        coefficients = None if signed is None else batch.coefficients
+        logprobs, sq_norms = score_batch(
+            policy, batch, parameters=parameters, gathered=gathered, signed_sum=signed, coefficients=coefficients
         )
-        return {"logprobs": scored.logprobs, "grad_norms": scored.sq_norms.sqrt()}
+        return logprobs, sq_norms.sqrt()
 
-    def _signed_sum(self, num_columns: int) -> SignedGradientSum | None:
-        if not num_columns:
-            return None
-        shape = whole_shape(self.policy.head.weight)
-        if self.parameters == "adapter":
-            shape = (sum(math.prod(whole_shape(matrix)) for matrix in adapter_parameters(self.policy.model)),)
-        return SignedGradientSum(num_columns=num_columns, shape=shape, device=self.gang.device)
+    logprobs, norms = zip(*(score(batch.to(gang.device)) for batch in shard), strict=True)
+    scored = gang.gather({"logprobs": torch.cat(logprobs).cpu(), "norms": torch.cat(norms).cpu()})
+    if signed is not None:
+        dist.reduce(signed.sums, 0)
+    if not gang.is_leader:
+        return [], []
+    in_order = by_sequence(scored["logprobs"], shard, sequences), shard.in_order(scored["norms"].tolist())
+    rows = zip(*in_order, shard.num_computed, strict=True)
+    scores = [SequenceScore(row, norm if parameters else None, num) for row, norm, num in rows]
+    return scores, [] if signed is None else signed.sq_norms().tolist()
+
+
+@torch.no_grad()
+def measure_prompt_features(policy: TokenLogprobs, gang: Gang, shard: Shard[TokenBatch]) -> np.ndarray | None:
+    """See `Engine.prompt_features`."""
+    batches = (batch.to(gang.device) for batch in shard)
+    rows = [pool_hidden_states(policy(tokens, without_head=True), tokens) for tokens in batches]
+    matrix = projection(rows[0].shape[1], gang.device)
+    return gather_rows(gang, shard, rows if matrix is None else [features @ matrix for features in rows])
+
+
+@torch.no_grad()
+def measure_sketches(
+    policy: TokenLogprobs, gang: Gang, shard: Shard[TokenBatch], maps: HeadSketch
+) -> np.ndarray | None:
+    """See `Engine.sketch`."""
+    sums = []
+    for batch in shard:
+        sums.append(SketchSum(maps, num_samples=len(batch.lengths)))
+        policy(batch.to(gang.device), sums[-1])
+    return gather_rows(gang, shard, [sketch_sum.sketches() for sketch_sum in sums])

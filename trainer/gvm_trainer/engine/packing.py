@@ -18,9 +18,6 @@ def micro_batches(
     there are fewer sequences than ranks, some micro-batches are empty.
 
     Args:
-        lengths: tokens of each sequence.
-        max_tokens: limit of a micro-batch.
-        num_ranks: number of ranks that share the work.
         width: the model's hidden size, see `sequence_work`.
         is_padded: whether the model pads a micro-batch to its longest sequence. Padding then counts as tokens, and
             sequences of similar lengths are put together.

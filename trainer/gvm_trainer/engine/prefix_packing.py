@@ -36,8 +36,7 @@ def pack_groups(
     for each other than it takes to compute the prompt again.
 
     Args:
-        sequences: what to pack.
-        separate: their packing without sharing.
+        separate: the sequences' packing without sharing.
         max_tokens: the limit of a micro-batch. No batch computes more tokens or scores more, unless it is one sequence.
         width: the model's hidden size.
     """

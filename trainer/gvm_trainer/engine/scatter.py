@@ -8,7 +8,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from gvm_tasks.datatypes.samples import TokenSequence
+import numpy as np
+import torch
+from torch import Tensor
+
+from gvm_tasks.datatypes.samples import Logprobs, Mask, TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups
@@ -53,14 +57,12 @@ def scatter[Batch: TokenBatch](
 ) -> Shard[Batch]:
     """Divide the leader's sequences among the ranks. All ranks call this, and each gets its shard.
 
+    `micro_batches` explains `max_tokens`, `width` and `is_padded`.
+
     Args:
-        gang: the ranks.
         sequences: only the leader's are used.
         collator: for the sequences with these indices, of which there may be none, a function that can be pickled and
             makes their batch. Only the leader calls it.
-        max_tokens: see `micro_batches`.
-        width: see `micro_batches`.
-        is_padded: see `micro_batches`.
         shares_prefixes: whether batches may have a `PrefixTree`. They get one if that saves enough work.
     """
     if not gang.is_leader:
@@ -93,3 +95,25 @@ def scatter[Batch: TokenBatch](
 
 def _with_prefixes[Batch: TokenBatch](collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:
     return replace(collate(), prefixes=PrefixTree.of(sequences))
+
+
+def gather_rows[Batch: TokenBatch](gang: Gang, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
+    """Leader: one row per sequence, in their order. None on the other ranks."""
+    gathered = gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
+    return np.stack(shard.in_order(gathered.numpy())) if gang.is_leader else None
+
+
+def by_sequence[Batch: TokenBatch](
+    logprobs: Tensor, shard: Shard[Batch], sequences: Sequence[TokenSequence]
+) -> list[Logprobs]:
+    """Leader: divide the log-probabilities of all ranks among their sequences."""
+    lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
+    rows = shard.in_order(torch.split(logprobs, lengths))
+    return [_zero_outside_mask(row, sequence.is_scored) for sequence, row in zip(sequences, rows, strict=True)]
+
+
+def _zero_outside_mask(logprobs: Tensor, mask: Mask) -> Logprobs:
+    """The log-probabilities of the tokens in a mask, with 0 for the others."""
+    whole = np.zeros(len(mask), np.float32)
+    whole[mask] = logprobs.numpy()
+    return whole

@@ -15,8 +15,6 @@ instead of 3 %.
 Shapes: N tokens, V vocabulary, d width, B samples, K = NUM_BUCKETS, F = K/2 + 1 frequencies.
 """
 
-from typing import Self
-
 import torch
 from torch import Tensor
 
@@ -35,19 +33,12 @@ class HeadSketch:
     bucket.
     """
 
-    def __init__(self, *, num_vocab: int, width: int, seed: int) -> None:
+    def __init__(self, *, num_vocab: int, width: int, seed: int, device: torch.device | str = "cpu") -> None:
         draw = torch.Generator().manual_seed(seed)
-        self.vocab_signs = _signs(num_vocab, draw)
-        self.width_signs = _signs(width, draw)
-        self.width_buckets = torch.randint(0, NUM_BUCKETS, (width,), generator=draw)
+        self.vocab_signs = _signs(num_vocab, draw).to(device)
+        self.width_signs = _signs(width, draw).to(device)
+        self.width_buckets = torch.randint(0, NUM_BUCKETS, (width,), generator=draw).to(device)
         self.fourier, self.inverse_fourier = _fourier_matrices()
-
-    def to(self, device: torch.device | str) -> Self:
-        """The maps on another device."""
-        self.vocab_signs = self.vocab_signs.to(device)
-        self.width_signs = self.width_signs.to(device)
-        self.width_buckets = self.width_buckets.to(device)
-        return self
 
     def sketch_residuals(self, probs: Tensor, targets: Tensor, slope: Tensor | None = None) -> Tensor:
         """Count sketches [N, K] of onehot(targets) − probs, times `slope` [N, V]; overwrites `probs` [N, V]."""

@@ -1,10 +1,22 @@
-"""What an optimiser step reports."""
+"""What the leader and the engine tell each other about an optimiser step: whether to take it, and its statistics."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 import numpy as np
+
+from gvm_tasks.datatypes.samples import Logprobs
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UpdateGate:
+    """What the engine asks during an update, on its own thread."""
+
+    should_stop: Callable[[], bool] = lambda: False
+    """Asked between micro-batches. The engine keeps the gradients so far, so it can be saved but not trained again."""
+    allows_step: Callable[[Sequence[Logprobs]], bool] = lambda _: True
+    """Gets the policy's log-probabilities of all samples. If it refuses, the step is skipped and leaves no trace."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

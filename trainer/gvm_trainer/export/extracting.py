@@ -19,7 +19,6 @@ def extract_adapter(state: Path, directory: Path, *, alpha: float, starting_adap
 
     Args:
         state: the folder state/ of a checkpoint.
-        directory: where to write.
         alpha: the job's `model.lora.alpha`.
         starting_adapter: the folder of the adapter that the run started from, whose own alpha counts.
 

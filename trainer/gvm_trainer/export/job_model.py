@@ -5,7 +5,6 @@ and gets a copy of its model unless that is on the hub.
 """
 
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from gvm_api.job_models import RUN_DIR, JobModel
 from gvm_host.model_fingerprint import weights_fingerprint
 from gvm_host.model_folder import ADAPTER_CONFIG, is_adapter, is_hub_id
 from gvm_host.user_code import relative_to
-from gvm_runs.directory import RunDirectory
+from gvm_runs.directory import RunDirectory, flush
 from gvm_runs.disk.checksums import changed_file
 from gvm_runs.disk.storage import StorageError
 from gvm_runs.inputs import ModelOrigin, RunInputs, SourceJob
@@ -158,19 +157,11 @@ def _stage(folder: Path, target: Path) -> Path:
 def _commit(staged: Path, target: Path) -> None:
     """The files must be on the disk first, because the other job may be deleted as soon as the copy exists."""
     for path in (*staged.rglob("*"), staged):
-        _sync(path)
+        flush(path)
     if target.exists():  # the model of an adapter whose own copy was interrupted
         shutil.rmtree(target)
     staged.rename(target)
-    _sync(target.parent)
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    flush(target.parent)
 
 
 if __name__ == "__main__":

@@ -70,22 +70,21 @@ def build_schedule(
     known_rates: KnownRates | None = None,
 ) -> tuple[Schedule, list[Part]]:
     """The job's schedule, and the parts to save with it."""
-    is_tuned = spec.allocation.selects or spec.predicts_accept_rates
-    focus = Focus()
-    tuner = Tuner(spec, prices, fitted_baseline(estimator), is_broad=chooses_by_spread(spec))
-    parts: list[Part] = [focus, tuner] if is_tuned else []
-    spread = RewardSpread() if chooses_by_spread(spec) else None
-    if spread is not None:
-        parts.append(spread)
     kind: Callable[..., Schedule] = TwoStage
+    parts: list[Part] = []
     if not spec.allocation.has_two_stages:
-        kind = partial(
-            Sequential,
-            focus=focus,
-            spread=spread,
-            tuner=tuner if is_tuned else None,
-            predictor=_prediction(spec, tuner, collective, reporter),
-        )
+        focus, is_broad = Focus(), chooses_by_spread(spec)
+        tuner = spread = prediction = None
+        if spec.allocation.selects or spec.predicts_accept_rates:
+            tuner = Tuner(spec, prices, fitted_baseline(estimator), is_broad=is_broad)
+            parts += [focus, tuner]
+        if is_broad:
+            parts.append(spread := RewardSpread())
+        if tuner and spec.predicts_accept_rates:
+            predictor = GroupPredictor([source.name for source in spec.dataset.sources], is_broad=is_broad)
+            prediction = BudgetedPrediction(predictor, tuner, collective, reporter, takes_turns(collective))
+            parts.append(predictor)
+        kind = partial(Sequential, focus=focus, spread=spread, tuner=tuner, predictor=prediction)
     schedule = kind(
         spec=spec,
         client=client,
@@ -96,14 +95,6 @@ def build_schedule(
         known_rates=known_rates,
     )
     return schedule, parts
-
-
-def _prediction(spec: JobSpec, tuner: Tuner, collective: Collective, reporter: Reporter) -> BudgetedPrediction | None:
-    if not spec.predicts_accept_rates:
-        return None
-    sources = [source.name for source in spec.dataset.sources]
-    predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec))
-    return BudgetedPrediction(predictor, tuner, collective, reporter, takes_turns=takes_turns(collective))
 
 
 async def open_extensions(

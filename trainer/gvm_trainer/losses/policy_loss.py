@@ -12,7 +12,6 @@ from torch import Tensor
 
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.importance import ImportanceWeights, importance_weights
-from gvm_trainer.losses.reference_kl import reference_kl_loss
 from gvm_trainer.losses.stats import LossStats, token_stats
 from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, bounded_log_ratio, sequence_means, weighted_sum
 
@@ -50,13 +49,7 @@ class PolicyLoss:
     def __call__(
         self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
     ) -> tuple[Tensor, LossStats]:
-        """Sum of the loss over the micro-batch (a scalar), and detached statistics.
-
-        Args:
-            scores: scores of the batch under the current policy, [R].
-            batch: tokens, log-probabilities, advantages and weights.
-            reference_logprobs: [R], needed unless `kl_coefficient` is 0.
-        """
+        """The micro-batch's summed loss, and detached statistics. A KL penalty needs `reference_logprobs` [R]."""
         if self.kl_coefficient > 0.0 and reference_logprobs is None:
             raise ValueError("kl_coefficient is not 0: give reference_logprobs")
         if (masked := self.masked(scores, batch)) is not None:
@@ -71,8 +64,8 @@ class PolicyLoss:
             loss, stats = self.auxiliary.add_to(loss, stats, scores, batch)
         if reference_logprobs is None:
             return loss, stats
-        penalty, stats = reference_kl_loss(scores, batch, reference_logprobs, stats)
-        return loss + self.kl_coefficient * penalty, stats
+        k3 = _reference_kl(scores.logprobs, reference_logprobs)
+        return loss + self.kl_coefficient * weighted_sum(k3, batch), replace(stats, reference_kl=k3.detach().sum())
 
     def masked(self, scores: TokenScores, batch: TrainingBatch) -> Tensor | None:
         """Which samples [B] are left out, because |mean_t log π_learner/π_server| is too large. None without a limit.
@@ -92,3 +85,14 @@ class PolicyLoss:
         uses_old_logprobs = self.formula.has_ratio or self.old_logprobs == "learner"
         learner = batch.old_logprobs if uses_old_logprobs else scores.logprobs
         return importance_weights(learner, batch.rollout_logprobs, self.importance_cap)
+
+
+def _reference_kl(logprobs: Tensor, reference_logprobs: Tensor) -> Tensor:
+    """Each token's r − 1 − log r, with r = π_ref(y_t)/π(y_t).
+
+    An estimate of KL(π, π_ref) with low variance that is never negative: "k3" in J. Schulman, Approximating KL
+    Divergence (joschu.net/blog/kl-approx.html, 2020); equation 4 of arXiv 2402.03300. As in GRPO it is differentiated
+    directly, so its expected gradient is that of KL(π_ref, π), which has the same minimum.
+    """
+    log_ratio = bounded_log_ratio(reference_logprobs, logprobs)
+    return log_ratio.exp() - 1.0 - log_ratio

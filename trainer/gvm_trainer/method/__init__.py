@@ -7,7 +7,7 @@ An iteration of the recommended job takes these steps:
 3. Choose the prompts to sample. `selection` says what makes a group useful, and how strongly likely prompts are
    favoured. The formula runs in the allocator's process: see `gvm_allocator.allocation.select`.
 4. Sample and judge the chosen prompts: `schedules.sequential`. The paper's pilot and plan are in `schedules.two_stage`.
-5. Give each response an advantage: `estimator.advantages` compares it with its group, and `baselines` with earlier
+5. Give each response an advantage: `estimator.algorithms` compares it with its group, and `baselines` with earlier
    iterations, which works for a single sample too.
 6. Give each response its weight in the loss: `estimator.weighting`.
 

@@ -6,9 +6,9 @@
 # ruff: noqa: ARG002 (the defaults ignore their arguments)
 
 from collections.abc import Sequence
-from pathlib import Path
 
 from gvm_tasks.datatypes.samples import Group, SampledBatch, TrainingSample
+from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.method.estimator.weighting import StoredResponse
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
@@ -16,6 +16,9 @@ from gvm_trainer.records.work import Updates
 
 class Extension:
     """A method on rank 0. Its hooks are called in the order below, and by default they change nothing."""
+
+    parts: Sequence[Part] = ()
+    """Its state, which every checkpoint has."""
 
     async def start(self) -> None:
         """Check what the method needs, once the servers and the allocator are ready."""
@@ -34,9 +37,3 @@ class Extension:
     async def after_updates(self, batch: SampledBatch, updates: Updates, trained: Trained, /) -> Trained:
         """Learn from an iteration's updates, and add to its metrics."""
         return trained
-
-    def save(self, directory: Path) -> None:
-        """See `Part.save`."""
-
-    def load(self, directory: Path) -> None:
-        """See `Part.load`."""

@@ -6,7 +6,6 @@ import time
 from dataclasses import dataclass
 from importlib.metadata import distributions
 from pathlib import Path
-from typing import cast
 
 import torch
 import torch.distributed as dist
@@ -50,9 +49,9 @@ def survey(device: torch.device, control: dist.ProcessGroup) -> list[RankFacts]:
         is_sum_right=is_sum_right,
         peak_memory_share=peak_memory_share,
     )
-    gathered: list[object] = [None] * dist.get_world_size()
+    gathered = [facts] * dist.get_world_size()
     dist.all_gather_object(gathered, facts, group=control)
-    return cast(list[RankFacts], gathered)
+    return gathered
 
 
 def _all_reduce(device: torch.device) -> tuple[float, bool]:

@@ -11,11 +11,12 @@ logger = logging.getLogger(__name__)
 _POLL_SECONDS = 0.25
 
 
-async def wait_for(trouble: Callable[[], Awaitable[str]], timeout_seconds: float) -> None:
+async def wait_for(
+    trouble: Callable[[], Awaitable[str]], timeout_seconds: float, failure: type[Exception] = TimeoutError
+) -> None:
     """Call `trouble` until it returns an empty string, and log whenever it changes.
 
-    Raises:
-        TimeoutError: this took longer than `timeout_seconds`. The message contains the last trouble.
+    Raises `failure` with the last trouble if this takes longer than `timeout_seconds`.
     """
     cause = "nobody has been contacted yet"
     try:
@@ -26,4 +27,4 @@ async def wait_for(trouble: Callable[[], Awaitable[str]], timeout_seconds: float
                     logger.info("%swaiting for %s", NOT_READY, cause)
                 await asyncio.sleep(_POLL_SECONDS)
     except TimeoutError as error:
-        raise TimeoutError(f"not ready after {timeout_seconds:g} s: {cause}") from error
+        raise failure(f"not ready after {timeout_seconds:g} s: {cause}") from error

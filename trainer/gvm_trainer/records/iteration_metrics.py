@@ -10,14 +10,32 @@ from typing import Any, get_args
 
 import numpy as np
 
-from gvm_api.iteration import Decision, Planned, RandomGroups, Replayed, RewardPart, Sampled, Source, Updated, Work
-from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, Stage, Variances
+from gvm_api.cost import Prices
+from gvm_api.iteration import (
+    Decision,
+    IterationRecord,
+    Planned,
+    RandomGroups,
+    Replayed,
+    RewardPart,
+    Sampled,
+    Source,
+    TokenPrices,
+    Updated,
+    Work,
+)
+from gvm_runs.figures.spending import cost_of
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, SampledBatch, Stage, Variances
 from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.records.work import Updates
+from gvm_trainer.records.work import Updates, sampling_work
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
 _MOST_NAMES = 64
+_NO_WORK: tuple[Work, str] = Work(), "shared_prefixes"
+_LOSS_STATS = {"kl": "approx_kl", "clip_fraction": "clipped", "importance_truncated_fraction": "importance_truncated"}
+_LOSS_STATS |= {name: name for name in ("reference_kl", "entropy", "importance_weight")}
+"""The fields of `LossStats`, by their names in a record."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -36,6 +54,38 @@ class Trained:
     """See `work.training_work`."""
     decisions: Mapping[str, Decision] = field(default_factory=dict)
     """What was chosen for the tuned settings of training, such as replay and the baseline."""
+
+
+def iteration_record(
+    batch: SampledBatch, trained: Trained, prices: Prices, before: IterationRecord | None, *parts: Any, **fields: Any
+) -> IterationRecord:
+    """The record of an iteration, with further parts and fields. Its totals continue those of the record `before`."""
+    so_far, accounting = (before.work_total, before.accounting) if before and before.iteration else _NO_WORK
+    work = sampling_work(batch.groups, prices.sharing, tokens_predicted=batch.plan.tokens_predicted) + trained.work
+    work_total = None if so_far is None else so_far + work
+    num_sampled = sum(bool(group.rollouts) for group in batch.groups)
+    return IterationRecord.of(
+        sample_metrics(batch.groups, batch.sampling_seconds),
+        plan_metrics(batch.plan, batch.groups, batch.realised),
+        trained.random_groups,
+        trained.replayed,
+        trained.updated,
+        *parts,
+        step=trained.step,
+        staleness=batch.staleness,
+        token_age_mean=trained.token_age_mean,
+        num_with_gradient=trained.num_with_gradient,
+        zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
+        accounting=accounting,
+        work=work,
+        work_total=work_total,
+        prices=TokenPrices(prefilled=prices.prefilled, trained=prices.trained),
+        cost=cost_of(work, prices),
+        cost_total=None if work_total is None else cost_of(work_total, prices),
+        no_gradient_token_fraction=work.no_gradient_fraction,
+        decisions={**batch.plan.decisions, **trained.decisions} or None,
+        **fields,
+    )
 
 
 def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
@@ -176,21 +226,14 @@ def update_metrics(updates: Sequence[UpdateStats]) -> Updated:
     """Means over an iteration's updates. None if there were none, and for what only an extension measures."""
     steps = [u for u in updates if not u.is_skipped]
     figures: dict[str, Any] = dict.fromkeys(Updated.model_fields) | {"num_updates_skipped": len(updates) - len(steps)}
-    if not steps:
-        return Updated(**figures)
-    means = {name: _mean([u.means[name] for u in steps]) for name in steps[0].means}
-    figures.update(
-        loss=_mean([u.loss for u in steps]),
-        grad_norm=_mean([u.grad_norm for u in steps]),
-        learning_rate=steps[-1].learning_rate,
-        kl=means["approx_kl"],
-        reference_kl=means["reference_kl"],
-        entropy=means["entropy"],
-        clip_fraction=means["clipped"],
-        importance_weight=means["importance_weight"],
-        importance_truncated_fraction=means["importance_truncated"],
-        masked_fraction=_mean([is_masked for u in steps if u.masked is not None for is_masked in u.masked]),
-    )
+    if steps:
+        figures |= {field: _mean([u.means[name] for u in steps]) for field, name in _LOSS_STATS.items()}
+        figures.update(
+            loss=_mean([u.loss for u in steps]),
+            grad_norm=_mean([u.grad_norm for u in steps]),
+            learning_rate=steps[-1].learning_rate,
+            masked_fraction=_mean([is_masked for u in steps if u.masked is not None for is_masked in u.masked]),
+        )
     return Updated(**figures)
 
 

@@ -30,6 +30,8 @@ from gvm_runs.figures.variance import VARIANCES
 from gvm_trainer.records.scrapes import Scrapes
 
 Stop = Callable[[], None]
+_Series = tuple[str, ...]
+"""A gauge's name, and its labels."""
 
 RESTING = "idle"
 """Value of gvm_stage between stages and before the first."""
@@ -48,13 +50,13 @@ class LearnerMetrics:
         }
         """GPUs per pod."""
         self._pods = {names.ROLLOUT: spec.rollout.replicas, names.LEARNER: spec.learner.replicas}
-        self._counted: dict[tuple[str, ...], float] = {}
+        self._retries: dict[str, int] = {}
         self._stages: set[str] = set()
         self._reasons: set[str] = set()
-        self._labelled: set[tuple[str, ...]] = set()
+        self._labelled: set[_Series] = set()
         self._curve = LearningCurve(spec.evaluation.metric)
         self._pass_at: dict[str, Mapping[str, float | None]] = {}
-        self._curve_series: set[tuple[str, ...]] = set()
+        self._curve_series: set[_Series] = set()
         self._scrapes, self._shown_at = Scrapes(), 0.0
         self.registry.prometheus.register(self._scrapes)
         self._set("gvm_max_iterations", spec.algorithm.max_iterations)
@@ -127,10 +129,7 @@ class LearnerMetrics:
             self._pass_at[name] = dict.fromkeys(self._pass_at.get(name, ())) | (score.pass_at or {})
             for k, chance in self._pass_at[name].items():
                 self._show("gvm_pass_at", chance, name, k)
-        values = _labelled_gauges(line)
-        for name, *labels in self._labelled | values.keys():
-            self._show(name, values.get((name, *labels)), *labels)
-        self._labelled = set(values)
+        self._labelled = self._replace_series(self._labelled, _labelled_gauges(line))
         self._curve.add(line, self._num_gpus(line))
         if line.scores or not self._curve_series:
             self._show_curve()
@@ -142,9 +141,12 @@ class LearnerMetrics:
         iterations = {"", *(iteration for _, iteration, *_ in values)}
         values |= {("gvm_curve_metric", metric): float(metric == self._curve.metric) for metric in get_args(Metric)}
         values |= dict.fromkeys((("gvm_curve_timestamp_seconds", each) for each in iterations), time.time())
-        for name, *labels in self._curve_series | values.keys():
+        self._curve_series = self._replace_series(self._curve_series, values)
+
+    def _replace_series(self, shown: set[_Series], values: Mapping[_Series, float | None]) -> set[_Series]:
+        for name, *labels in shown | values.keys():
             self._show(name, values.get((name, *labels)), *labels)
-        self._curve_series = set(values)
+        return set(values)
 
     async def wait_until_scraped(self) -> None:
         """Wait for a scrape of the last record, if one is to be expected."""
@@ -209,12 +211,7 @@ class LearnerMetrics:
         self._add("gvm_verifier_failures_total", num_errors or 0, "error")
 
     def set_allocation(self, sizes: Sequence[int], accept_rates: Sequence[float]) -> None:
-        """Set how an iteration's samples are distributed.
-
-        Args:
-            sizes: n_i of each prompt over all stages, [m].
-            accept_rates: estimated p_i, [m].
-        """
+        """Set how an iteration's samples are distributed, given each prompt's size over all stages and its rate."""
         self.registry.observe("gvm_allocation_sample_size", sizes, *self._job)
         samples, prompts = np.zeros(len(DIFFICULTIES)), np.zeros(len(DIFFICULTIES))
         np.add.at(samples, classes := np.digitize(accept_rates, DIFFICULTY_BOUNDS), sizes)
@@ -237,9 +234,8 @@ class LearnerMetrics:
 
     def count_retries(self, target: str, total: int) -> None:
         """Count requests that were repeated since the process started."""
-        before = self._counted.get((target,), 0)
-        self._add("gvm_retries_total", total - before, target)
-        self._counted[target,] = total
+        self._add("gvm_retries_total", total - self._retries.get(target, 0), target)
+        self._retries[target] = total
 
     def _show(self, name: str, value: float | None, *labels: str) -> None:
         if value is None:
@@ -254,7 +250,7 @@ class LearnerMetrics:
         self.registry.add(name, amount, *self._job, *labels)
 
 
-def _curve_gauges(curve: LearningCurve, *, has_gpus: bool) -> dict[tuple[str, ...], float]:
+def _curve_gauges(curve: LearningCurve, *, has_gpus: bool) -> dict[_Series, float]:
     """The recorded values of a learning curve, by name, iteration and further labels."""
     points, is_reward = curve.points(), curve.metric == "reward"
     # A reward that turns out to be graded has no accuracy, even if its first values were 0 and 1.
@@ -275,10 +271,10 @@ def _curve_gauges(curve: LearningCurve, *, has_gpus: bool) -> dict[tuple[str, ..
     }
 
 
-def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | None]:
+def _labelled_gauges(line: IterationRecord) -> dict[_Series, float | None]:
     """Values of the gauges whose labels come from the record, by name and labels."""
     spent = spending(line)
-    values: dict[tuple[str, ...], float | None] = {
+    values: dict[_Series, float | None] = {
         ("gvm_no_gradient_token_fraction", "iteration"): line.no_gradient_token_fraction,
         ("gvm_no_gradient_token_fraction", "run"): line.work_total.no_gradient_fraction if line.work_total else None,
     }

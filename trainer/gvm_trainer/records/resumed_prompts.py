@@ -42,24 +42,12 @@ def resumed_prompts(
     Raises:
         SpecError: it cannot continue. The message names the first row that has changed.
     """
-    training, held_out = _with_recorded_rows(spec, run, training, held_out, tokenizer, pins)
-    return training, with_former_settings(run, held_out)
-
-
-def _with_recorded_rows(
-    spec: JobSpec,
-    run: RunDirectory,
-    training: PromptSet,
-    held_out: dict[str, PromptSet],
-    tokenizer: PreTrainedTokenizerBase,
-    pins: RunPins,
-) -> tuple[PromptSet, dict[str, PromptSet]]:
     training = with_former_checksum(spec, run, training, tokenizer, pins)
     if training.former_checksum is not None or (saved := _newest_state(run)) is None:
-        return training, held_out
+        return training, with_former_settings(run, held_out)
     inputs, order = saved
     if training.checksum == inputs.training and training.template_columns == inputs.template_columns:
-        return training, held_out
+        return training, with_former_settings(run, held_out)
     record = RowRecord.read(run.training_rows, inputs.training)
     if training.checksum != inputs.training:
         problems = _with_recorded_hold_outs(spec, pins, inputs, training, held_out)
@@ -73,7 +61,7 @@ def _with_recorded_rows(
         training, held_out = prompts_of(replace(problems, training=sources), tokenizer)
         warnings = [*training.warnings, *_trained_questions(problems), _warning(spec, removed)]
         training = replace(training, answers=inputs.training, questions="", removed=removed, warnings=warnings)
-    return _with_template_columns(spec, inputs, record, training), held_out
+    return _with_template_columns(spec, inputs, record, training), with_former_settings(run, held_out)
 
 
 def _newest_state(run: RunDirectory) -> tuple[RunInputs, dict[str, object]] | None:
@@ -112,10 +100,8 @@ def _with_recorded_hold_outs(
 def _trained_questions(problems: JobProblems) -> Iterator[SpecProblem]:
     for each in problems.evaluation.values():
         if num_trained := each.num_held_out:
-            field, reason = (
-                f"{each.field_name}.path",
-                f"the run trains on the questions of {counted(num_trained, 'row')}",
-            )
+            field = f"{each.field_name}.path"
+            reason = f"the run trains on the questions of {counted(num_trained, 'row')}"
             if num_trained + each.num_unanswered == len(each.rows.rows):
                 raise SpecError(field, f"{reason}, which are all of {each.rows.source}", "evaluate on other questions")
             yield SpecProblem(field, f"{reason} of {each.rows.source}, which the evaluation leaves out")

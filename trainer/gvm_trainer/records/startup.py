@@ -7,6 +7,7 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
 
 from gvm_api import env
 from gvm_api.errors import InvalidInputError
@@ -19,7 +20,8 @@ from gvm_host.hub import HUB
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import StorageError
 from gvm_tasks.prompts.image_downloads import RunContext, run_context
-from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.allocation.client import AllocatorClient, AllocatorError, allocator_of
+from gvm_trainer.checkpoints.mirror.layout import OWNER
 
 _EVERY_SECONDS = 1.0
 
@@ -48,6 +50,10 @@ class Startup:
         seconds = self._job.spec.run_policy.outage_seconds
         outage = Outage(service, deadline_seconds=seconds, has_worked=has_worked, on_trouble=on_trouble)
         return outage
+
+    def mirror_outage(self, run_dir: Path) -> Outage:
+        """The `outage` of the run's mirror."""
+        return self.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
 
     @asynccontextmanager
     async def reporting(self, allocator: AllocatorClient) -> AsyncIterator[None]:
@@ -93,13 +99,7 @@ def reported_startup(job: GVMTrainingJob, settings: env.LearnerEnv) -> Iterator[
     startup, is_done = Startup(job, settings.learner_id), threading.Event()
 
     async def report() -> None:
-        allocator = AllocatorClient(
-            settings.allocator_url,
-            job=job.metadata.name,
-            token=settings.allocator_token,
-            timeout_seconds=job.spec.allocator.request_timeout_seconds,
-        )
-        async with allocator, startup.reporting(allocator):
+        async with allocator_of(job, settings) as allocator, startup.reporting(allocator):
             await asyncio.to_thread(is_done.wait)
 
     thread = threading.Thread(target=lambda: asyncio.run(report()), name="startup")

@@ -39,15 +39,13 @@ class TrackerRun(Protocol):
 
     def send(self, entry: Entry) -> None:
         """Write one iteration's values."""
-        ...
 
     def finish(self, *, has_succeeded: bool) -> None:
         """Flush, and end the run."""
-        ...
 
 
 class Feed:
-    """A `Tracker` that never fails once it exists.
+    """One tracker, which never fails once it exists.
 
     Args:
         name: the tracker's name in `learner.reportTo`.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
@@ -34,22 +34,10 @@ _PRIVATE = ("env", "envFrom", "podTemplate", "volumes", "imagePullSecrets")
 """Settings of a role that may contain tokens and do not describe the training."""
 
 
-class Tracker(Protocol):
-    """One tracking service. Its methods raise nothing."""
-
-    def log(self, figures: Mapping[str, float], iteration: int) -> None:
-        """Write one iteration's values."""
-        ...
-
-    def close(self, *, has_succeeded: bool) -> None:
-        """Flush and close."""
-        ...
-
-
 class Trackers:
     """All trackers of a run. Call `log` with every record."""
 
-    def __init__(self, sinks: Sequence[Tracker]) -> None:
+    def __init__(self, sinks: Sequence[Feed]) -> None:
         self._sinks = list(sinks)
         self.has_succeeded = False
         """The outcome that `close` reports to the trackers."""

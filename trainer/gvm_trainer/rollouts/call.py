@@ -2,11 +2,9 @@
 
 import asyncio
 import os
-import time
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
-from dataclasses import replace
-from typing import Protocol
+from dataclasses import dataclass, replace
 
 import httpx2
 
@@ -14,81 +12,46 @@ from gvm_api.outages.errors import with_causes
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts.dispatcher import Dispatcher
 from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
-from gvm_trainer.rollouts.servers import (
-    RolloutError,
-    Server,
-    ServerError,
-    ServerGoneError,
-)
-from gvm_trainer.rollouts.stream import Call, CallDemand, CallEnd, Row
+from gvm_trainer.rollouts.servers import RolloutError, Server, ServerError, ServerGoneError
+from gvm_trainer.rollouts.stream import CallEnd, Row
+
+Endpoint = Callable[..., AsyncGenerator[Completion | NotDrawn]]
+"""`samples_api.stream`, with only the server's URL, the requests and `num_urgent` left to give."""
 
 
-class Endpoint(Protocol):
-    """One call to the server at a URL. The first `num_urgent` requests go before others that wait there."""
+@dataclass(slots=True)
+class ServerCall:
+    """A call to a server that has reserved places for its samples. `is_pinned`: no other server could take them."""
 
-    def __call__(
-        self, url: str, requests: Sequence[SampleRequest], *, num_urgent: int
-    ) -> AsyncGenerator[Completion | NotDrawn]:
-        """Yield an answer to each request."""
-        ...
-
-
-class Route:
-    """Where the calls of one stream go: to an endpoint of any server, or only of the one at `url`.
-
-    Its first turns wait while `has_turn` is false.
-    """
-
-    def __init__(
-        self, dispatcher: Dispatcher, endpoint: Endpoint, url: str | None, has_turn: Callable[[], bool]
-    ) -> None:
-        self._dispatcher, self._endpoint, self._url, self._has_turn = dispatcher, endpoint, url, has_turn
-        self._started = time.monotonic()
-
-    async def reserve(self, wanted: Callable[[], CallDemand]) -> tuple[Call, int]:
-        """Wait until a server has room. Returns a call with reserved places, and their number."""
-        dispatcher, url = self._dispatcher, self._url
-        if url is not None:
-            dispatcher.check_wait(url, time.monotonic() - self._started)
-        server, num_samples = await dispatcher.reserve(wanted, url, self._has_turn)
-        return _Call(dispatcher, server, self._endpoint, num_samples, is_pinned=url is not None), num_samples
-
-
-class _Call:
-    """A call to a server that has reserved places for its samples."""
-
-    def __init__(
-        self, dispatcher: Dispatcher, server: Server, endpoint: Endpoint, num_samples: int, *, is_pinned: bool
-    ) -> None:
-        self._dispatcher, self._server, self._endpoint = dispatcher, server, endpoint
-        self._num_places, self._is_pinned = num_samples, is_pinned
+    dispatcher: Dispatcher
+    server: Server
+    endpoint: Endpoint
+    num_places: int
+    is_pinned: bool
 
     async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion] | CallEnd]:
         """Yield samples as they finish, and finally a CallEnd if some were not drawn. Each sample frees its place."""
-        server = self._server
-        end: CallEnd | None = None
+        server = self.server
         try:
             async with server.address.while_listed(), aclosing(self._draw_from_expected_weights(rows)) as drawn:
                 async for sample in drawn:
                     yield sample
         except ServerGoneError as error:
-            end = CallEnd(str(error), counts=False)
+            yield CallEnd(str(error), counts=False)
+        except RolloutError:
+            raise
         except (httpx2.HTTPError, TimeoutError, UnusableAnswerError, ServerError) as error:
-            if isinstance(error, RolloutError):
-                raise
-            self._dispatcher.record_failure(server, _describe(error))
+            self.dispatcher.record_failure(server, _describe(error))
             # If no server accepted the call, one may be starting: this is limited by time, not by attempts.
             is_lost = isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
-            suspect = server.url if not self._is_pinned and self._dispatcher.has_healthy_server() else ""
+            suspect = server.url if not self.is_pinned and self.dispatcher.fleet.is_healthy() else ""
             # A broken server is often the first with free places, and would use up the retries of the same samples.
             counts = not is_lost and not (suspect and server.num_failures > 1)
-            end = CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts, suspect=suspect)
-        if end is not None:
-            yield end
+            yield CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts, suspect=suspect)
 
     async def _draw_from_expected_weights(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion]]:
         """Yield samples from the expected weights. If the server has other weights, restore them once and ask again."""
-        dispatcher, server = self._dispatcher, self._server
+        dispatcher, server = self.dispatcher, self.server
         left = {id(row.request): row for row in rows}
         why_not_drawn, is_restored = "", False
         while left:
@@ -105,7 +68,7 @@ class _Call:
                         why_not_drawn = answer.cause
                         continue
                     dispatcher.record_answer(server)
-                    if not self._is_pinned:  # otherwise it is a probe
+                    if not self.is_pinned:  # otherwise it is a probe
                         dispatcher.record_sample(answer)
                     version = answer.policy_version + (skipped if answer.policy_version == oldest else 0)
                     yield row, replace(answer, server=server.url, policy_version=version)
@@ -121,11 +84,11 @@ class _Call:
         self, requests: Sequence[SampleRequest], num_urgent: int
     ) -> AsyncGenerator[Completion | NotDrawn]:
         """The endpoint's answers, which are recorded in `Usage` unless they are probes."""
-        usage, url, clock = self._dispatcher.usage, self._server.url, asyncio.get_running_loop().time
-        left = {} if self._is_pinned else {id(request): len(request.token_ids) for request in requests}
+        usage, url, clock = self.dispatcher.usage, self.server.url, asyncio.get_running_loop().time
+        left = {} if self.is_pinned else {id(request): len(request.token_ids) for request in requests}
         sent = usage.record_call(url, list(left.values()), now=clock())
         try:
-            async with aclosing(self._endpoint(url, requests, num_urgent=num_urgent)) as answers:
+            async with aclosing(self.endpoint(url, requests, num_urgent=num_urgent)) as answers:
                 async for answer in answers:
                     if left and isinstance(answer, Completion):
                         num_prompt = left.pop(id(answer.request))
@@ -139,11 +102,11 @@ class _Call:
 
     def close(self) -> None:
         """Return the remaining places."""
-        self._release(self._num_places)
+        self._release(self.num_places)
 
     def _release(self, num_samples: int) -> None:
-        self._num_places -= num_samples
-        self._dispatcher.release(self._server, num_samples)
+        self.num_places -= num_samples
+        self.dispatcher.release(self.server, num_samples)
 
 
 def _describe(error: Exception) -> str:

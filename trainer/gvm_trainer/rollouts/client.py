@@ -5,6 +5,7 @@ A request goes one way: `stream` combines samples into calls, `call` makes one, 
 
 import itertools
 import math
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -16,23 +17,14 @@ from gvm_api import env
 from gvm_api.progress import Waiting
 from gvm_api.spec.roles import USUAL_CONCURRENCY
 from gvm_host.concurrency import gather_or_cancel
-from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.call import Route
+from gvm_trainer.rollouts.call import ServerCall
 from gvm_trainer.rollouts.dispatcher import Dispatcher
 from gvm_trainer.rollouts.heartbeat import Heartbeat
 from gvm_trainer.rollouts.messages import SamplingParams, Stop
-from gvm_trainer.rollouts.servers import (
-    LOOKUP_SECONDS,
-    Fleet,
-    Names,
-    RolloutError,
-    http_timeout,
-)
-from gvm_trainer.rollouts.stream import SampleStream
-
-__all__ = ["RolloutClient", "RolloutError", "SampleRequest", "SampleStream", "SamplingParams"]
+from gvm_trainer.rollouts.servers import LOOKUP_SECONDS, Fleet, Names, RolloutError, http_timeout
+from gvm_trainer.rollouts.stream import CallDemand, SampleStream
 
 KEEPALIVE_SECONDS = 2.0
 """Shorter than the 5 s after which vLLM closes an idle connection, so that no request uses a closing one."""
@@ -44,16 +36,13 @@ class RolloutClient:
     Args:
         urls: base URLs. `dns+http://host:port` stands for all current addresses of the host: new ones are used, and
             requests to those that disappear are repeated elsewhere at once.
-        max_tokens: longest response of a training sample.
-        temperature: temperature of training samples.
-        top_p: nucleus sampling of training samples.
+        max_tokens, temperature, top_p: the `SamplingParams` of training.
         concurrency: most samples that one server draws at the same time. It gets fewer if its cache is too small.
             None: as many as the servers have places for, which `wait_until_ready` asks them.
         num_probes: how many of those places are left to probes.
         timeout_seconds: time limit for one call, and for waiting until any server is available.
         retries: how often a request is repeated after a server accepted it and then failed.
-        stop_token_ids: tokens that end a response, besides the model's own EOS.
-        stop_strings: texts that end a response.
+        stop_token_ids, stop_strings: see `Stop`.
         cool_down_seconds: how long a server is avoided after a failure. It doubles with each further failure.
         on_stale: called with the URL of a server that does not have `expected_version`, e.g. because it was restarted,
             to update it. Without this function such a server counts as failing.
@@ -106,7 +95,7 @@ class RolloutClient:
             transport=transport,
             trust_env=False,
         )
-        self.heartbeat = Heartbeat(self.http, lambda: self._dispatcher.urls)
+        self.heartbeat = Heartbeat(self.http, lambda: self._dispatcher.fleet.urls)
         self._stack = AsyncExitStack()
         self._streams: dict[SampleStream, float] = {}
         """With their ranks. Free places go to the lowest."""
@@ -154,10 +143,10 @@ class RolloutClient:
     @property
     def num_servers(self) -> int:
         """Number of known servers."""
-        return len(self._dispatcher.urls)
+        return len(self._dispatcher.fleet.urls)
 
     async def __aenter__(self) -> Self:
-        """Return the client, and start to follow the servers' addresses."""
+        """Start to follow the servers' addresses."""
         await self._stack.enter_async_context(self._dispatcher.following())
         return self
 
@@ -172,15 +161,8 @@ class RolloutClient:
             self._lack_weights = True
 
     async def wait_until_ready(self, timeout_seconds: float) -> None:
-        """Wait until every server answers its health check.
-
-        Raises:
-            RolloutError: this took longer than `timeout_seconds`. The message names the server and the last cause.
-        """
-        try:
-            await wait_for(partial(self._dispatcher.first_unhealthy, self.http), timeout_seconds)
-        except TimeoutError as error:
-            raise RolloutError(str(error)) from error
+        """Wait until every server answers its health check. Raises RolloutError like `wait_for`."""
+        await wait_for(partial(self._dispatcher.first_unhealthy, self.http), timeout_seconds, RolloutError)
 
     @asynccontextmanager
     async def stream(
@@ -203,10 +185,17 @@ class RolloutClient:
         await self.prepare()
         await self._dispatcher.look_up()
         if self._lack_weights and self._on_stale is not None:
-            await gather_or_cancel(self._on_stale(server) for server in self._dispatcher.urls)
+            await gather_or_cancel(self._on_stale(server) for server in self._dispatcher.fleet.urls)
             self._lack_weights = False
-        route = Route(self._dispatcher, endpoint, url, has_turn)
-        async with SampleStream(route.reserve, retries=self._retries) as stream:
+        started = time.monotonic()
+
+        async def reserve(wanted: Callable[[], CallDemand]) -> tuple[ServerCall, int]:
+            if url is not None:
+                self._dispatcher.check_wait(url, time.monotonic() - started)
+            server, num_samples = await self._dispatcher.reserve(wanted, url, has_turn)
+            return ServerCall(self._dispatcher, server, endpoint, num_samples, is_pinned=url is not None), num_samples
+
+        async with SampleStream(reserve, retries=self._retries) as stream:
             self._streams[stream] = rank if url is None else math.inf  # nobody waits for a probe of a failing server
             try:
                 yield stream

@@ -13,13 +13,7 @@ from gvm_tasks.datatypes.completion import Completion
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.cache_room import CacheRoom
 from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
-from gvm_trainer.rollouts.servers import (
-    Fleet,
-    Names,
-    RolloutError,
-    Server,
-    ServerGoneError,
-)
+from gvm_trainer.rollouts.servers import Fleet, Names, RolloutError, Server, ServerGoneError
 from gvm_trainer.rollouts.stream import CallDemand
 from gvm_trainer.rollouts.usage import Usage
 
@@ -41,7 +35,7 @@ class Dispatcher:
         on_stale: Callable[[str], Awaitable[None]] | None,
         spare_places: int | None = None,
     ) -> None:
-        self._names, self._fleet, self._spare_places = names, fleet, spare_places
+        self._names, self.fleet, self._spare_places = names, fleet, spare_places
         self._timeout_seconds, self._on_stale = timeout_seconds, on_stale
         self._cache_room = CacheRoom(most=fleet.concurrency)
         self.usage = Usage(concurrency=fleet.concurrency)
@@ -59,11 +53,6 @@ class Dispatcher:
         """Later versions with the same weights, which the servers were not sent."""
         self.check_restored: Callable[[str], Awaitable[None]] | None = None
 
-    @property
-    def urls(self) -> list[str]:
-        """The known servers."""
-        return self._fleet.urls
-
     def following(self) -> AbstractAsyncContextManager[None]:
         """Follow the servers' addresses during the block."""
         return self._names.following(self._update)
@@ -75,24 +64,24 @@ class Dispatcher:
     async def first_unhealthy(self, http: httpx2.AsyncClient) -> str:
         """The first server that fails its health check, with the cause. Empty if all pass."""
         await self.look_up()
-        if not self._fleet.urls:
+        if not self.fleet.urls:
             return f"rollout server {self._names}: {self._names.trouble}"
         try:
-            for url in self._fleet.urls:
+            for url in self.fleet.urls:
                 (await http.get(f"{url}/health", timeout=5.0)).raise_for_status()
                 info = (await http.get(url + samples_api.INFO_PATH, timeout=5.0)).raise_for_status().json()
                 self._cache_room.cache_tokens = self.usage.cache_tokens = info["cache_tokens"]
                 if self._spare_places is not None and "places" in info:  # rollout.image may be older
                     most = max(1, info["places"] - self._spare_places)
-                    self._fleet.concurrency = self._cache_room.most = self.usage.concurrency = most
+                    self.fleet.concurrency = self._cache_room.most = self.usage.concurrency = most
         except httpx2.HTTPError as error:
             return f"rollout server {url}: {error!r}"
         return ""
 
     def while_listed(self, url: str) -> AbstractAsyncContextManager[None]:
         """See `Address.while_listed`."""
-        if (server := self._fleet.worst(url)) is None:
-            raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
+        if (server := self.fleet.worst(url)) is None:
+            raise ServerGoneError.of(url)
         return server.address.while_listed()
 
     def version_fault(self, answer: Completion | NotDrawn, oldest: int | None) -> str:
@@ -121,26 +110,22 @@ class Dispatcher:
 
     def record_answer(self, server: Server) -> None:
         """Record a valid answer from a server."""
-        self._fleet.record_success(server)
+        self.fleet.record_success(server)
         self._clear_waiting()
 
     def record_sample(self, completion: Completion) -> None:
         """Adapt the number of samples at each server to the lengths of responses."""
         self._cache_room.add(num_prompt=len(completion.request.token_ids), num_response=len(completion.token_ids))
-        self._fleet.concurrency = self._cache_room.num_samples
+        self.fleet.concurrency = self._cache_room.num_samples
 
     def record_failure(self, server: Server, cause: str) -> None:
         """Record a server's failure, and avoid it for a while."""
-        self._fleet.record_failure(server, cause)
+        self.fleet.record_failure(server, cause)
         self._changed.set()
-
-    def has_healthy_server(self) -> bool:
-        """Whether any server has not failed since its last answer."""
-        return self._fleet.is_healthy()
 
     def release(self, server: Server, num_samples: int) -> None:
         """Return the places of a call."""
-        self._fleet.release(server, num_samples)
+        self.fleet.release(server, num_samples)
         self._changed.set()
 
     async def restore(self, server: Server, fault: str) -> None:
@@ -170,17 +155,17 @@ class Dispatcher:
             RolloutError: there were none for `timeout_seconds`.
         """
         await self.look_up()
-        while not self._fleet.urls:
+        while not self.fleet.urls:
             self._changed.clear()
             await self._wait_for_change("the weight sync")
-        if self._fleet.is_healthy():
+        if self.fleet.is_healthy():
             self._clear_waiting()
-        return self._fleet.urls
+        return self.fleet.urls
 
     def _update(self, urls: list[str]) -> None:
-        if urls != self._fleet.urls:
+        if urls != self.fleet.urls:
             logger.info("rollout servers: %s", ", ".join(urls) or "none")
-            self._fleet.update(urls)
+            self.fleet.update(urls)
             self._changed.set()
 
     async def reserve(
@@ -190,7 +175,7 @@ class Dispatcher:
         while True:
             self._changed.clear()
             demand = wanted()
-            if (demand.server or has_turn()) and (reservation := self._fleet.pick_room(*demand, url=url)) is not None:
+            if (demand.server or has_turn()) and (reservation := self.fleet.pick_room(*demand, url=url)) is not None:
                 self._changed.set()  # it may be another stream's turn now
                 if reservation[0].num_failures == 0:
                     self._clear_waiting()
@@ -199,7 +184,7 @@ class Dispatcher:
 
     def check_wait(self, url: str, seconds: float) -> None:
         """Give up on one particular server. The fleet only notices when all of them fail."""
-        server = self._fleet.worst(url)
+        server = self.fleet.worst(url)
         if server is not None and server.num_failures and seconds > self._timeout_seconds:
             raise RolloutError(
                 f"{_waiter_name(url)} has been waiting for rollout server {url} for {seconds:.0f} s; last error: "
@@ -207,9 +192,9 @@ class Dispatcher:
             )
 
     async def _wait_for_change(self, who: str, url: str | None = None) -> None:
-        seconds = self._fleet.seconds_to_wait(who=who, url=url)
-        if not self._fleet.is_healthy(url):
-            self._note_waiting(who, self._fleet.worst(url))
+        seconds = self.fleet.seconds_to_wait(who=who, url=url)
+        if not self.fleet.is_healthy(url):
+            self._note_waiting(who, self.fleet.worst(url))
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._changed.wait()

@@ -7,7 +7,6 @@ unless the stream ends with an error. Samples received before an error are valid
 
 import asyncio
 import base64
-import binascii
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
@@ -16,7 +15,6 @@ import numpy as np
 from pydantic_core import from_json
 
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
-from gvm_tasks.datatypes.samples import Logprobs
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_trainer.rollouts.messages import (
@@ -63,11 +61,7 @@ async def stream(
     Closing the generator ends the call, and the server aborts the remaining samples.
 
     Args:
-        http: the HTTP client.
-        url: the server's base URL.
         requests: the samples. They may belong to any prompts, and do not affect each other.
-        params: the distribution to sample from, and the longest response.
-        stop: what ends a response.
         num_urgent: the number of samples at the beginning that go before others that wait in the server.
         silence_seconds: how long the server may send nothing, see `silence_limit`. While it works on anybody's samples,
             it sends empty lines.
@@ -127,22 +121,14 @@ class AnswerReader:
         self._has_ended = False
 
     def feed(self, chunk: bytes) -> list[Completion | NotDrawn]:
-        """The samples that are complete after `chunk`.
-
-        Raises:
-            UnusableAnswerError: this is not an answer to the requests.
-        """
+        """The samples that are complete after `chunk`. Raises UnusableAnswerError if it answers something else."""
         *lines, self._rest = (self._rest + chunk).split(b"\n")
         if len(self._rest) > self._longest_line:
             raise UnusableAnswerError(f"sent a line of more than {self._longest_line} bytes")
         return [answer for line in lines if line and (answer := self._read(line)) is not None]
 
     def close(self) -> None:
-        """Check that the answer was complete.
-
-        Raises:
-            UnusableAnswerError: it is incomplete.
-        """
+        """Raise UnusableAnswerError unless the answer was complete."""
         if not self._has_ended:
             raise UnusableAnswerError(f"broke off with {len(self._missing)} of {self._num_rows} samples to come")
 
@@ -180,7 +166,7 @@ def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | No
     if not versions:
         return NotDrawn(request=request, cause="it does not say which weights answered")
     token_ids = np.fromiter(fields["token_ids"], np.int32)
-    logprobs = _read_logprobs(fields["logprobs"])
+    logprobs = np.frombuffer(base64.b64decode(fields["logprobs"], validate=True), dtype="<f4")
     if len(logprobs) != len(token_ids):
         raise ValueError(f"{len(logprobs)} logprobs for {len(token_ids)} tokens")
     finish_reason = fields["finish_reason"]
@@ -194,11 +180,3 @@ def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | No
         policy_version=versions[0],
         switches=tuple(zip(map(int, fields.get("switches", ())), versions[1:], strict=True)),
     )
-
-
-def _read_logprobs(text: str) -> Logprobs:
-    try:
-        packed = base64.b64decode(text, validate=True)
-    except binascii.Error as error:
-        raise ValueError(f"logprobs: {error}") from error
-    return np.frombuffer(packed, dtype="<f4")

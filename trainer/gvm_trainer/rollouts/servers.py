@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from typing import Self
 
 import httpx2
 
@@ -34,6 +35,11 @@ class RolloutError(ServerError):
 class ServerGoneError(ServerError):
     """The server's address is no longer listed, so another server must answer the request."""
 
+    @classmethod
+    def of(cls, url: str) -> Self:
+        """The error for the server at this URL."""
+        return cls(f"rollout server {url}: DNS no longer lists its address")
+
 
 def http_timeout(seconds: float) -> httpx2.Timeout:
     """The timeout for a call that may take `seconds` once it is connected."""
@@ -56,9 +62,6 @@ async def resolve_servers(urls: Sequence[str]) -> list[str]:
     return resolved
 
 
-_NO_ADDRESS = (socket.EAI_NONAME, socket.EAI_NODATA)
-
-
 async def _resolve(url: str) -> list[str]:
     parsed = httpx2.URL(url.removeprefix(DNS_PREFIX))
     if not parsed.host or parsed.port is None:
@@ -66,22 +69,15 @@ async def _resolve(url: str) -> list[str]:
     try:
         loop = asyncio.get_running_loop()
         records = await loop.getaddrinfo(parsed.host, parsed.port, type=socket.SOCK_STREAM)
-    except socket.gaierror as error:
-        if error.errno in _NO_ADDRESS:
-            return []
-        raise RolloutError(f"rollout server {url}: {error}") from error
     except OSError as error:
+        if isinstance(error, socket.gaierror) and error.errno in (socket.EAI_NONAME, socket.EAI_NODATA):
+            return []
         raise RolloutError(f"rollout server {url}: {error}") from error
     return [str(parsed.copy_with(host=host)).rstrip("/") for host in sorted({str(a[4][0]) for a in records})]
 
 
 class Names:
-    """The configured server names, and their current addresses.
-
-    Args:
-        urls: base URLs. `dns+http://host:port` stands for every address of the host.
-        lookup_seconds: time between two lookups in `following`.
-    """
+    """The configured server names, and their current addresses, see `resolve_servers`."""
 
     def __init__(self, urls: Sequence[str], *, lookup_seconds: float = LOOKUP_SECONDS) -> None:
         self._urls = tuple(urls)
@@ -137,7 +133,7 @@ class Address:
             ServerGoneError: the address has disappeared.
         """
         if self._is_gone:
-            raise self._gone_error()
+            raise ServerGoneError.of(self.url)
         call = asyncio.timeout(None)
         try:
             async with call:
@@ -146,7 +142,7 @@ class Address:
         except TimeoutError as error:
             if not call.expired():
                 raise  # a time limit inside the block
-            raise self._gone_error() from error
+            raise ServerGoneError.of(self.url) from error
         finally:
             self._calls.discard(call)
 
@@ -155,9 +151,6 @@ class Address:
         self._is_gone = True
         for call in self._calls:
             call.reschedule(0.0)
-
-    def _gone_error(self) -> ServerGoneError:
-        return ServerGoneError(f"rollout server {self.url}: DNS no longer lists its address")
 
 
 @dataclass(kw_only=True, slots=True)
@@ -176,6 +169,7 @@ class Server:
         self.address = Address(self.url)
 
 
+@dataclass(kw_only=True, eq=False)
 class Fleet:
     """Chooses a server for each call: the healthy one with the most room.
 
@@ -184,21 +178,13 @@ class Fleet:
     ends the outage before that. `concurrency` limits the samples in flight at one server, over all requests.
     """
 
-    def __init__(
-        self,
-        *,
-        concurrency: int,
-        cool_down_seconds: float,
-        outage_seconds: float,
-        clock: Callable[[], float] = time.monotonic,
-    ) -> None:
-        self.concurrency = concurrency
-        self._cool_down_seconds = cool_down_seconds
-        self._outage_seconds = outage_seconds
-        self._clock = clock
-        self._servers: dict[str, Server] = {}
-        self._failing_since: float | None = None
-        self._last_failure = ""
+    concurrency: int
+    cool_down_seconds: float
+    outage_seconds: float
+    clock: Callable[[], float] = time.monotonic
+    _servers: dict[str, Server] = field(default_factory=dict)
+    _failing_since: float | None = None
+    _last_failure: str = ""
 
     @property
     def urls(self) -> list[str]:
@@ -225,8 +211,8 @@ class Fleet:
             ServerGoneError: there is no server at `url`.
         """
         if url is not None and url not in self._servers:
-            raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
-        now = self._clock()
+            raise ServerGoneError.of(url)
+        now = self.clock()
         fewest = min(fewest, self.concurrency)
         if url is not None and self.is_healthy(url):  # a short probe, which must not wait for long responses to end
             self._servers[url].num_samples += fewest
@@ -249,9 +235,9 @@ class Fleet:
         return server, num_samples
 
     def _num_places(self, server: Server, fewest: int) -> int:
-        if server.num_samples == 0:
-            return self.concurrency if server.num_failures == 0 else fewest
-        return self.concurrency - server.num_samples if server.num_failures == 0 else 0
+        if server.num_failures:
+            return 0 if server.num_samples else fewest
+        return self.concurrency - server.num_samples
 
     def release(self, server: Server, num_samples: int) -> None:
         """Return the places, whatever the result of the request."""
@@ -268,12 +254,12 @@ class Fleet:
 
         Requests that were in flight when it failed report one after another, and count as one failure.
         """
-        now = self._clock()
+        now = self.clock()
         server.last_failure = cause
         self._last_failure = f"rollout server {server.url}: {cause}"
         if server.retry_at <= now:
             server.num_failures += 1
-            pause = self._cool_down_seconds * 2 ** min(server.num_failures - 1, 20)  # or it would overflow
+            pause = self.cool_down_seconds * 2 ** min(server.num_failures - 1, 20)  # or it would overflow
             server.retry_at = now + min(pause, MAX_COOL_DOWN_SECONDS)
         if self._failing_since is None and not self.is_healthy():
             self._failing_since = now
@@ -296,7 +282,7 @@ class Fleet:
             RolloutError: requests have waited for longer than `outage_seconds` while every server failed or none
                 existed, and no server is being tried.
         """
-        now = self._clock()
+        now = self.clock()
         if self.is_healthy(url):
             return BUSY_SECONDS
         if url is None:
@@ -308,7 +294,7 @@ class Fleet:
             self._failing_since = now
         waited = now - self._failing_since
         # The first sample of a server that is being tried may take longer than that.
-        if waited > self._outage_seconds and not any(server.num_samples for server in self._servers.values()):
+        if waited > self.outage_seconds and not any(server.num_samples for server in self._servers.values()):
             asked = ", ".join(self._servers) or "DNS lists none"
             last = f"; last error: {self._last_failure}" if self._last_failure else ""
             raise RolloutError(f"{who} has been waiting for a rollout server for {waited:.0f} s ({asked}){last}")

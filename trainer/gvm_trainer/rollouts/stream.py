@@ -71,11 +71,9 @@ class Call(Protocol):
 
     def draw(self, rows: Sequence[Row]) -> AsyncIterator[tuple[Row, Completion] | CallEnd]:
         """Yield samples as they finish, and at the end a CallEnd if some were not drawn."""
-        ...
 
     def close(self) -> None:
         """Return the remaining places."""
-        ...
 
 
 class CallDemand(NamedTuple):
@@ -128,7 +126,7 @@ class SampleStream:
         retries: how often a sample is requested again after a server accepted it and failed.
 
     Example:
-        async with SampleStream(route.reserve, retries=3) as stream:
+        async with SampleStream(reserve, retries=3) as stream:
             completion = await stream.draw(request)
     """
 
@@ -160,11 +158,7 @@ class SampleStream:
             answer.cancel()
 
     async def draw(self, request: SampleRequest, *, is_urgent: bool = False) -> Completion:
-        """Draw the requested sample.
-
-        Args:
-            request: the sample.
-            is_urgent: whether it is sent before others, which otherwise go in the order of the calls.
+        """Draw the requested sample. An urgent one is sent before others, which go in the order of the calls.
 
         Raises:
             RolloutError: a server rejects it, it failed more than `retries` times, or there was no server for too long.
@@ -173,11 +167,8 @@ class SampleStream:
         row = Row(request, asyncio.get_running_loop().create_future(), turn=(not is_urgent, self.num_asked))
         self._answers.add(row.answer)
         row.answer.add_done_callback(self._answers.discard)
-        self._enqueue(row)
-        return await row.answer
-
-    def _enqueue(self, row: Row) -> None:
         self._queue(row.request.server).put(row)
+        return await row.answer
 
     def _queue(self, server: str) -> _Queue:
         if server not in self._queues:
@@ -227,7 +218,7 @@ class SampleStream:
             _refuse(row, RolloutError(f"{end.cause} (attempt {row.num_failures}, the last)"))
             return
         self.num_retries += 1
-        self._enqueue(row)
+        self._queue(row.request.server).put(row)
 
     def _start(self, coroutine: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(coroutine)

@@ -108,13 +108,6 @@ def example_tokenizer(
     return ExampleTokenizer(spec, tokenizer, [source.renderer for source in by_source(training)], tools)
 
 
-def load_examples(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet, held_out: Mapping[str, PromptSet]
-) -> Examples:
-    """The examples of a new run. Raises like `worked_rows` and `choose_examples`."""
-    return choose_examples(read_examples(spec, training, held_out), example_tokenizer(spec, tokenizer, training))
-
-
 def choose_examples(
     rows: WorkedRows,
     tokenizer: ExampleTokenizer,
@@ -126,8 +119,6 @@ def choose_examples(
     """Take as many rows as the steps need, and leave out those that the model could not write within the job's limits.
 
     Args:
-        rows: the candidates.
-        tokenizer: renders them.
         num_vocab: the number of the model's embeddings, if it is known.
         max_tokens: stop after this many tokens, once there are enough examples for a batch.
         on_progress: is called for every few rows.

@@ -14,7 +14,7 @@ from gvm_tasks.prompts.rendering import PromptRenderer
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.rendering import ConversationRenderer, Exchange, RenderedRow
 from gvm_trainer.sft.unlearned import token_mask
-from gvm_trainer.sft.unusable import UnusableError
+from gvm_trainer.sft.unusable import Remark, UnusableError
 
 
 class Example(NamedTuple):
@@ -22,7 +22,7 @@ class Example(NamedTuple):
 
     row: WorkedRow
     sequences: Sequence[TokenSequence]
-    remarks: Sequence[tuple[str, str]]
+    remarks: Sequence[Remark]
     """See `RenderedRow`."""
     responses: Sequence[TokenIds]
     """The tokens of each learned turn, including any that have no loss."""

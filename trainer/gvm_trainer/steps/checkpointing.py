@@ -37,7 +37,7 @@ from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
 from gvm_trainer.checkpoints.saved_batch import SavedPlan
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.engine.state.saved_state import has_saved_reference
+from gvm_trainer.engine.state.reference import has_reference
 from gvm_trainer.open_iterations import OpenIterations
 from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import as_invalid_input
@@ -108,17 +108,16 @@ class Checkpointer:
 
     async def save_sft(self, state: RunState) -> None:
         """Write the checkpoint of iteration 0. Needs no allocator or servers, because nothing has been sampled."""
-        line, empty = IterationRecord(iteration=0, sft=state.sft), Snapshot(allocation=self.spec.allocation, state={})
+        line = IterationRecord(iteration=0, sft=state.sft)
         self.reporter.stage("checkpoint")
-        await self._start_save(self._loop_state(state, line, empty), partial(save_parts, self.parts))
+        await self._start_save(self._loop_state(state, line), partial(save_parts, self.parts))
         await self.saving.finish()
 
     async def remember(self, state: RunState, line: IterationRecord) -> None:
         """Copy what planning and sampling will change, so that `save_on_stop` can still save this iteration."""
-        empty = Snapshot(allocation=self.spec.allocation, state={})
         last = state.iteration + len(state.open)  # a stop may have abandoned a later plan
         journal = tuple(entry for entry in self.allocator.journal if entry.iteration <= last)
-        saved = self._loop_state(state, line, empty).model_copy(update={"allocator_journal": journal})
+        saved = self._loop_state(state, line).model_copy(update={"allocator_journal": journal})
         self._unsaved = saved, await asyncio.to_thread(copy_parts, self.parts)
 
     async def save_on_stop(self) -> None:
@@ -137,17 +136,15 @@ class Checkpointer:
 
     def announce_stop(self) -> None:
         """Say what will be lost if there is no time for a checkpoint."""
-        self.reporter.warn(f"stopping after a checkpoint; if it is killed first, the run will {self._resume_message()}")
+        resumption = RunDirectory(self.run_dir).resumption()
+        self.reporter.warn(f"stopping after a checkpoint; if it is killed first, the run will {resumption}")
 
     async def prune(self, state: RunState) -> None:
         """Delete the checkpoints that are not to be kept, and link the best one."""
         self.checkpoints.former_best = state.former_best_iteration
         await asyncio.to_thread(self.checkpoints.prune, state.best_iteration)
 
-    def _resume_message(self) -> str:
-        return RunDirectory(self.run_dir).resumption()
-
-    def _loop_state(self, state: RunState, line: IterationRecord, allocator: Snapshot) -> LoopState:
+    def _loop_state(self, state: RunState, line: IterationRecord, allocator: Snapshot | None = None) -> LoopState:
         return LoopState(
             iteration=state.iteration,
             step=self.collective.engine.num_updates,
@@ -159,7 +156,7 @@ class Checkpointer:
             prompt_order=dict(state.order.state()),
             data_checksum=self.training.checksum,
             metrics_line=line,
-            allocator=allocator,
+            allocator=allocator or Snapshot(allocation=self.spec.allocation, state={}),
             sampled=tuple(state.open.sampled),
             planned=tuple(map(SavedPlan.of, state.open.planned)),
         )
@@ -215,9 +212,10 @@ class Checkpointer:
         order = prompt_order(
             self.spec, self.training.sizes, None if is_other else saved.prompt_order, self.training.removed
         )
+        # Iterations after the checkpoint are repeated, but the time they took still counts.
+        started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
         if saved.iteration == 0:
             self._keep_job(saved.iteration)
-            started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
             state = replace(await self._begin_run(), sft=saved.metrics_line.sft, started=started)
             return replace(state, order=order) if self.training.removed else state
         saved_inputs = RunInputs.read(checkpoint) or self.inputs
@@ -235,8 +233,7 @@ class Checkpointer:
             evaluations=[line for line in lines if line.eval and line.iteration <= saved.iteration],
             best_iteration=saved.best_iteration,
             former_best_iteration=saved.former_best_iteration,
-            # Iterations after the checkpoint are repeated, but the time they took still counts.
-            started=self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds()),
+            started=started,
         )
         # The best checkpoint on record may exist only in the mirror. It stays the best until another can replace it.
         kept = {*RunDirectory(self.run_dir).find_checkpoints(), saved.best_iteration}
@@ -287,7 +284,7 @@ class Checkpointer:
     def _with_reference(self, checkpoint: Path) -> Path:
         """The checkpoint that has the KL reference: that of `sft`, if the run has had no KL penalty of late."""
         after_sft = RunDirectory(self.run_dir).checkpoint(0)
-        if not self.spec.saves_reference or checkpoint == after_sft or has_saved_reference(checkpoint):
+        if not self.spec.saves_reference or checkpoint == after_sft or has_reference(checkpoint):
             return checkpoint
         if fault := damage(after_sft) if after_sft.is_dir() else "it is not on the volume":
             reason = f"needs the result of sft as its reference, but {after_sft.name} cannot be used ({fault})"

@@ -62,8 +62,8 @@ class CollapseGuard:
             return None
         fix = (
             "read some responses with `gvm samples`, and correct the reward, the prompts or the length limit. If they "
+            "are all just wrong, use easier prompts, a stronger model, or spec.sft"
         )
-        fix += "are all just wrong, use easier prompts, a stronger model, or spec.sft"
         return InvalidInputError("", f"the run cannot learn, because {cause}", fix)
 
     def stop_message(self, state: RunState) -> str:

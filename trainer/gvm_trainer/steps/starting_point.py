@@ -5,7 +5,6 @@ from functools import partial
 from pathlib import Path
 
 from gvm_api.errors import InvalidInputError
-from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_runs.continuation import check_continuation
@@ -16,7 +15,6 @@ from gvm_trainer.checkpoints import Checkpoints, rewinding
 from gvm_trainer.checkpoints.identity import check_identity
 from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
 from gvm_trainer.checkpoints.mirror.bucket import connect
-from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.mirror.restoring import restore
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.process.termination import as_invalid_input
@@ -38,7 +36,7 @@ async def prepare(
     with as_invalid_input():
         bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
     run, all_damaged = RunDirectory(run_dir), None
-    outage, checkpoints.until = _mirror_outage(startup, run_dir), None
+    outage, checkpoints.until = startup.mirror_outage(run_dir), None
     if interrupted := rewinding.unfinished(run):
         await rewinding.finish(interrupted, run, bucket, outage)
     try:
@@ -75,14 +73,10 @@ async def go_back(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, 
     if checkpoints.until is not None:
         bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
         rewinding.begin(job, rewind, run)
-        await rewinding.finish(rewind, run, bucket, _mirror_outage(startup, run_dir))
+        await rewinding.finish(rewind, run, bucket, startup.mirror_outage(run_dir))
         checkpoints.until = None
     if rewind.deletes_checkpoints:
         await asyncio.to_thread(rewinding.delete_abandoned_checkpoints, run)
-
-
-def _mirror_outage(startup: Startup, run_dir: Path) -> Outage:
-    return startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
 
 
 def uploader_of(

@@ -52,11 +52,8 @@ async def eval(loop: TrainingLoop) -> None:
     }
     training_remarks = remarks(loop.training, {})
     set_remarks = [remark for remark in remarks(loop.training, evaluator.held_out) if remark not in training_remarks]
-    say(
-        Evaluated(
-            sets=sets, iteration=iteration, remarks=(*map(str, input_remarks), *rows.remarks, *map(str, set_remarks))
-        )
-    )
+    texts = tuple(map(str, (*input_remarks, *rows.remarks, *set_remarks)))
+    say(Evaluated(sets=sets, iteration=iteration, remarks=texts))
 
 
 def _rows(loop: TrainingLoop) -> EvalRows:
@@ -77,13 +74,11 @@ def _remarks_on_inputs(now: RunInputs, rows: EvalRows, sets: Mapping[str, Prompt
     if path.resolve() == Path(recorded.model.path).resolve() and not now.model.has_weights_of(recorded.initial_model):
         yield SpecProblem("", f"{path} has other weights than when the run started from it")
     if rows.trained_by is None and (origin := ModelOrigin.read(path)) and origin.training != recorded.training:
-        yield (
-            SpecProblem(
-                "",
-                f"{path} is from a run with other training data, so whether it was trained on these prompts cannot be "
-                "checked",
-                "give that run's directory in place of the job file",
-            )
+        yield SpecProblem(
+            "",
+            f"{path} is from a run with other training data, so whether it was trained on these prompts cannot be "
+            "checked",
+            "give that run's directory in place of the job file",
         )
 
 

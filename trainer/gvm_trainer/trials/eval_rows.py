@@ -85,13 +85,8 @@ class EvalRows:
         checksum = json.loads((newest / "loop.json").read_bytes()).get("dataChecksum") if newest else None
         unchecked = "its evaluation sets have changed"
         if not (checksum and self.training.continues(checksum)):
-            holding_out = _sets_holding_out_rows(self.spec)
-            if (
-                checksum
-                and self.trained_by
-                and holding_out
-                and holding_out == _sets_holding_out_rows(run.read_job().spec)
-            ):
+            holding_out = checksum and self.trained_by and _sets_holding_out_rows(self.spec)
+            if holding_out and holding_out == _sets_holding_out_rows(run.read_job().spec):
                 raise SpecError(
                     "spec.dataset.path",
                     f"the prompts of {self.spec.dataset.paths!r} are not those of {run.path}, whose release did not "

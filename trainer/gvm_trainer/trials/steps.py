@@ -11,7 +11,7 @@ from gvm_runs.verdicts.rejections import leading_cause
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SamplingPlan
 from gvm_tasks.prompts.mixture import largest_draw
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.records.iteration_metrics import episode_metrics, sample_metrics
+from gvm_trainer.records.iteration_metrics import sample_metrics
 from gvm_trainer.run_state import RunState
 
 
@@ -49,12 +49,8 @@ class RewardRemarks(NamedTuple):
 
 def batch_record(batch: SampledBatch) -> IterationRecord:
     """What a first iteration would record about these samples."""
-    return IterationRecord.of(
-        sample_metrics(batch.groups, batch.sampling_seconds),
-        iteration=1,
-        num_samples_main=len(batch.rollouts),
-        **episode_metrics(batch.rollouts),
-    )
+    sampled = sample_metrics(batch.groups, batch.sampling_seconds)
+    return IterationRecord.of(sampled, iteration=1, num_samples_main=len(batch.rollouts))
 
 
 def reward_remarks(loop: TrainingLoop, batch: SampledBatch) -> RewardRemarks:

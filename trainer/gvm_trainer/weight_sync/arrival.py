@@ -5,7 +5,6 @@ has changed in the learner, it must have another checksum in the server. The fir
 servers have anyway, so theirs are set to zero before it.
 """
 
-import asyncio
 import hashlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -21,7 +20,7 @@ from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams, UnusableAnswerError
 from gvm_trainer.rollouts.servers import RolloutError, ServerGoneError
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
-from gvm_trainer.weight_sync.control import ServerControl
+from gvm_trainer.weight_sync.control import ServerControl, wait_for_all
 from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
 from gvm_trainer.weight_sync.weight_names import of_all_experts, sources_of
 
@@ -94,13 +93,7 @@ class Arrival:
 
     async def has_stale_server(self) -> bool:
         """Whether a server lacks the weights of the last sync, because it is new or has restarted."""
-        versions = set()
-
-        async def ask_server(control: ServerControl) -> None:
-            versions.add(await control.version())
-
-        await self._on_every_server(ask_server)
-        return versions != {str(self.client.expected_version)}
+        return set(await self._on_every_server(ServerControl.version)) != {str(self.client.expected_version)}
 
     async def _fault(self, control: ServerControl, version: int | None, *, learns_layout: bool) -> str:
         """What is wrong with a server's weights. Empty if nothing is."""
@@ -147,31 +140,30 @@ class Arrival:
 
     async def why_impossible(self) -> str:
         """Why the servers' weights cannot be checked. Empty if all have vLLM's /weight_checker."""
-        reasons: list[str] = []
 
-        async def ask_server(control: ServerControl) -> None:
+        async def reason(control: ServerControl) -> str:
             can_check = await control.can_check_weights()
-            reasons.append("" if can_check else f"the vLLM of rollout server {control.url} has no /weight_checker")
+            return "" if can_check else f"the vLLM of rollout server {control.url} has no /weight_checker"
 
-        await self._on_every_server(ask_server)
-        return max(reasons, default="no rollout server answered at the start")
+        return max(await self._on_every_server(reason), default="no rollout server answered at the start")
 
-    async def _on_every_server(self, step: Callable[[ServerControl], Awaitable[None]]) -> None:
+    async def _on_every_server[T](self, step: Callable[[ServerControl], Awaitable[T]]) -> list[T]:
+        """The results of the servers that can be reached. The sync and the parity check deal with the others."""
+        results = []
+
         async def call_server(url: str) -> None:
-            with suppress(UnreachableError, ServerGoneError):  # the sync and the parity check deal with these
+            with suppress(UnreachableError, ServerGoneError):
                 async with self.client.while_listed(url):
-                    await step(ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds))
+                    control = ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds)
+                    results.append(await step(control))
 
-        for error in await asyncio.gather(*map(call_server, await self.client.find_servers()), return_exceptions=True):
-            if error is not None:
-                raise error
+        await wait_for_all(map(call_server, await self.client.find_servers()))
+        return results
 
     async def _sample_logprobs(self, url: str) -> list[float]:
         """Log-probabilities of a few tokens after the first, which comes from prefill."""
-        request, greedy = (
-            SampleRequest(token_ids=tuple(self._prompt), seed=0),
-            SamplingParams(max_tokens=4, temperature=0),
-        )
+        request = SampleRequest(token_ids=tuple(self._prompt), seed=0)
+        greedy = SamplingParams(max_tokens=4, temperature=0)
         answers = samples_api.stream(self.client.http, url, [request], greedy, silence_seconds=self.timeout_seconds)
         try:
             (answer,) = [reply async for reply in answers]

@@ -16,7 +16,7 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.rollouts.servers import Address, RolloutError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
-from gvm_trainer.weight_sync.reachable import ReachableServers
+from gvm_trainer.weight_sync.reachable import connected
 
 _POLL_SECONDS = 1.0
 
@@ -24,10 +24,7 @@ _POLL_SECONDS = 1.0
 class Turns:
     """Keeps track of who is using the GPUs. At first it is the learner; see `make_room`.
 
-    Args:
-        collective: the learner's engines.
-        urls: URLs of the servers that can sleep.
-        timeout_seconds: time limit for putting a server to sleep, or waking it up.
+    `urls` are those of the servers that can sleep, and `timeout_seconds` limits putting one to sleep or waking it.
     """
 
     def __init__(self, collective: Collective, urls: Sequence[str], *, timeout_seconds: float) -> None:
@@ -147,6 +144,5 @@ async def _call_servers(
     urls: Sequence[str], step: Callable[[ServerControl], Awaitable[None]], timeout_seconds: float
 ) -> None:
     """Call all servers. One that cannot be reached is ignored, because it does not hold a GPU."""
-    async with open_http(timeout_seconds) as http:
-        controls = {Address(url): ServerControl(http, url, timeout_seconds=timeout_seconds) for url in urls}
-        await ReachableServers(controls).call_all(step)
+    async with connected(map(Address, urls), timeout_seconds) as reachable:
+        await reachable.call_all(step)

@@ -40,16 +40,12 @@ class Weights(Protocol):
 
     def declared(self) -> list[WeightShape]:
         """Names and shapes of what `read` returns, in the same order, without gathering anything."""
-        ...
 
     async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         """Call `use` with the weights, outside the event loop. A tensor is valid until the next one is requested.
 
-        Args:
-            use: takes pairs of name and tensor.
-            trained_only: if the policy has an adapter, read only that, for servers that add it to their own weights.
+        With `trained_only`, a policy with an adapter gives only that, for servers that add it to their own weights.
         """
-        ...
 
 
 class WeightSync(Protocol):
@@ -63,7 +59,6 @@ class WeightSync(Protocol):
         Raises:
             WeightSyncError: a server could not download them.
         """
-        ...
 
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """Load these weights into all servers as policy version `version`.
@@ -73,7 +68,6 @@ class WeightSync(Protocol):
         Raises:
             WeightSyncError: a server failed. No server has `version` with other weights than these.
         """
-        ...
 
     async def restore(self, url: str) -> None:
         """Load the weights of the last push into one server again, because it restarted.
@@ -81,8 +75,6 @@ class WeightSync(Protocol):
         Raises:
             WeightSyncError: the server failed, or nothing was pushed yet.
         """
-        ...
 
     def close(self) -> None:
         """Release ports, files and communicators."""
-        ...

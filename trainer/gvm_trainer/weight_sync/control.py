@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+from collections.abc import Awaitable, Iterable
 from functools import cache
 from typing import Any
 
@@ -38,6 +39,15 @@ def open_http(timeout_seconds: float) -> httpx2.AsyncClient:
 def _tls() -> ssl.SSLContext:
     """httpx2's default. It would read all certificates again for each client, which blocks the event loop for 40 ms."""
     return httpx2.create_ssl_context(trust_env=False)
+
+
+async def wait_for_all[T](calls: Iterable[Awaitable[T]]) -> list[T]:
+    """Wait for all, then raise the first error, so that none is still working when the caller continues."""
+    outcomes: list[Any] = await asyncio.gather(*calls, return_exceptions=True)
+    for outcome in outcomes:
+        if isinstance(outcome, BaseException):
+            raise outcome
+    return outcomes
 
 
 class ServerControl:

@@ -7,9 +7,10 @@ import asyncio
 import base64
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
 
@@ -19,7 +20,7 @@ from torch import Tensor
 from gvm_api.errors import InvalidInputError
 from gvm_trainer.rollouts.servers import resolve_servers
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightShape, WeightSyncError
-from gvm_trainer.weight_sync.control import ServerControl, open_http
+from gvm_trainer.weight_sync.control import ServerControl, open_http, wait_for_all
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary
 
 
@@ -28,11 +29,9 @@ class Group(Protocol):
 
     def send(self, tensor: Tensor) -> None:
         """Broadcast a tensor, and return once it has been sent."""
-        ...
 
     def abort(self) -> None:
         """Leave the group, and interrupt a `send` in progress."""
-        ...
 
 
 class Endpoint(Protocol):
@@ -40,35 +39,28 @@ class Endpoint(Protocol):
 
     def version(self) -> int:
         """The version of NCCL: 22907 for 2.29.7."""
-        ...
 
     def unique_id(self) -> bytes:
         """An ID for a new group."""
-        ...
 
     def join(self, unique_id: bytes, num_ranks: int) -> Group:
         """Join the group, and return once all members have joined."""
-        ...
 
 
+@dataclass(eq=False)
 class NcclWeightSync:
     """Broadcasts in one NCCL group of this process and all workers of all servers (server backend `nccl`).
 
     The group is created by the first push, and again whenever servers appear, disappear or restart.
-
-    Args:
-        urls: the rollout servers.
-        endpoint: this process's GPU, see `CudaEndpoint`.
-        timeout_seconds: time limit for creating the group, and for each push.
     """
 
-    def __init__(self, urls: Sequence[str], *, endpoint: Endpoint, timeout_seconds: float) -> None:
-        self._addresses = tuple(urls)
-        self._endpoint = endpoint
-        self._timeout_seconds = timeout_seconds
-        self._group: Group | None = None
-        self._members: list[str] = []
-        self._version: int | None = None
+    urls: Sequence[str]
+    endpoint: Endpoint
+    timeout_seconds: float
+    """Time limit for creating the group, and for each push."""
+    _group: Group | None = None
+    _members: Sequence[str] = ()
+    _version: int | None = None
 
     async def send_ahead(self, weights: Weights, version: int) -> None:
         """Do nothing, because a broadcast goes straight into the model, and needs the servers to be paused."""
@@ -76,19 +68,19 @@ class NcclWeightSync:
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """Send these weights to all servers; see `WeightSync.push`."""
         start = time.monotonic()
-        urls = await resolve_servers(self._addresses)
+        urls = await resolve_servers(self.urls)
         if not urls:
-            raise WeightSyncError(f"rollout server {', '.join(self._addresses)}: no address is listed under the name")
-        async with open_http(self._timeout_seconds) as http:
-            controls = [ServerControl(http, url, timeout_seconds=self._timeout_seconds) for url in urls]
+            raise WeightSyncError(f"rollout server {', '.join(self.urls)}: no address is listed under the name")
+        async with open_http(self.timeout_seconds) as http:
+            controls = [ServerControl(http, url, timeout_seconds=self.timeout_seconds) for url in urls]
             try:
-                await _wait_for_all(control.pause() for control in controls)
+                await wait_for_all(control.pause() for control in controls)
                 if self._group is None or await self._has_changed(controls):
                     self._group = await self._new_group(controls)
-                await _wait_for_all(control.set_undefined() for control in controls)
-                await _wait_for_all(control.start() for control in controls)
+                await wait_for_all(control.set_undefined() for control in controls)
+                await wait_for_all(control.start() for control in controls)
                 num_bytes = await self._broadcast(self._group, controls, weights)
-                await _wait_for_all(control.finish(version) for control in controls)
+                await wait_for_all(control.finish(version) for control in controls)
                 self._version = version
             finally:
                 await asyncio.gather(*(control.resume() for control in controls), return_exceptions=True)
@@ -107,21 +99,21 @@ class NcclWeightSync:
     async def _has_changed(self, controls: Sequence[ServerControl]) -> bool:
         if self._members != [control.url for control in controls]:
             return True
-        versions = await _wait_for_all(control.version() for control in controls)
+        versions = await wait_for_all(control.version() for control in controls)
         return any(version != str(self._version) for version in versions)
 
     async def _new_group(self, controls: Sequence[ServerControl]) -> Group:
         self.close()
         await self._check_versions(controls)
         # An earlier learner may have left them in its group, and NCCL can refuse to join a second one.
-        await _wait_for_all(control.leave_group() for control in controls)
-        sizes = await _wait_for_all(control.world_size() for control in controls)
+        await wait_for_all(control.leave_group() for control in controls)
+        sizes = await wait_for_all(control.world_size() for control in controls)
         num_ranks = 1 + sum(sizes)
-        unique_id = self._endpoint.unique_id()
-        join = partial(self._endpoint.join, unique_id, num_ranks)
+        unique_id = self.endpoint.unique_id()
+        join = partial(self.endpoint.join, unique_id, num_ranks)
         offsets = [1 + sum(sizes[:i]) for i in range(len(sizes))]
         # In parallel, because each one answers only when the whole group has joined.
-        joining = asyncio.create_task(run_in_daemon(join, "building the NCCL group", self._timeout_seconds))
+        joining = asyncio.create_task(run_in_daemon(join, "building the NCCL group", self.timeout_seconds))
         servers_joining = [
             asyncio.create_task(control.init(init_info(unique_id, rank_offset=offset, num_ranks=num_ranks)))
             for control, offset in zip(controls, offsets, strict=True)
@@ -132,10 +124,9 @@ class NcclWeightSync:
 
     async def _check_versions(self, controls: Sequence[ServerControl]) -> None:
         """NCCL refuses a group of different versions, with an error that names neither."""
-        learner_version = self._endpoint.version()
-        for control, version in zip(
-            controls, await _wait_for_all(server.nccl_version() for server in controls), strict=True
-        ):
+        learner_version = self.endpoint.version()
+        versions = await wait_for_all(control.nccl_version() for control in controls)
+        for control, version in zip(controls, versions, strict=True):
             if version != learner_version:
                 raise InvalidInputError(
                     "spec.weightSync.backend",
@@ -154,7 +145,7 @@ class NcclWeightSync:
             # The group can no longer be used, and whoever waits in it would wait forever.
             self._group = None
             with suppress(WeightSyncError):
-                await run_in_daemon(group.abort, "leaving the NCCL group", self._timeout_seconds)
+                await run_in_daemon(group.abort, "leaving the NCCL group", self.timeout_seconds)
             raise
         return sending.result()
 
@@ -164,13 +155,7 @@ def _format_version(version: int) -> str:
 
 
 def init_info(unique_id: bytes, *, rank_offset: int, num_ranks: int) -> dict[str, Any]:
-    """The information with which a server's workers join the group (vLLM's NCCLWeightTransferInitInfo).
-
-    Args:
-        unique_id: ID of the group.
-        rank_offset: rank of the server's first worker.
-        num_ranks: number of ranks in the whole group.
-    """
+    """How a server's workers join the group, the first as rank `rank_offset` (vLLM's NCCLWeightTransferInitInfo)."""
     return {
         "nccl_unique_id_b64": base64.b64encode(unique_id).decode(),
         "rank_offset": rank_offset,
@@ -245,15 +230,6 @@ class _CudaGroup:
 
     def abort(self) -> None:
         self._communicator.abort()
-
-
-async def _wait_for_all(calls: Iterable[Any]) -> list[Any]:
-    """Wait for all, then raise the first error, so that none is still working when the caller continues."""
-    outcomes = await asyncio.gather(*calls, return_exceptions=True)
-    for outcome in outcomes:
-        if isinstance(outcome, BaseException):
-            raise outcome
-    return outcomes
 
 
 async def _wait_or_fail_fast(tasks: Sequence[asyncio.Task[Any]]) -> None:

@@ -11,6 +11,7 @@ from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.servers import ServerGoneError
+from gvm_trainer.weight_sync.control import wait_for_all
 
 PROBE_TOKENS = 8
 """Most tokens in a probe. All but the first come from the kernels and CUDA graphs for decoding."""
@@ -91,9 +92,6 @@ async def probe_every_server(client: RolloutClient, contexts: Sequence[ModelInpu
     """
     probes: list[Sampled] = []
     while left := sorted(set(await client.find_servers()) - {probe.server for probe in probes}):
-        calls = (draw_probes(client, url, contexts) for url in left)
-        for drawn in await asyncio.gather(*calls, return_exceptions=True):  # so that no call outlives a failure
-            if isinstance(drawn, BaseException):
-                raise drawn
+        for drawn in await wait_for_all(draw_probes(client, url, contexts) for url in left):
             probes += drawn
     return probes

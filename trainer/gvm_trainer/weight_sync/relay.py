@@ -12,7 +12,7 @@ from typing import Any
 
 from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
-from gvm_trainer.weight_sync.control import ServerControl
+from gvm_trainer.weight_sync.control import ServerControl, wait_for_all
 from gvm_trainer.weight_sync.reachable import ReachableServers
 
 logger = logging.getLogger(__name__)
@@ -26,7 +26,6 @@ class Relay:
     """The downloads of one policy version. A server whose source fails downloads from the learner instead.
 
     Args:
-        reachable: the servers.
         source: how to download from the learner, see `gvm_vllm.shards.HttpSource`.
         port: where servers should listen for each other.
         avoided: until when a source that has failed is not used, by its URL. It is kept from one version to the next.
@@ -36,7 +35,7 @@ class Relay:
         self, reachable: ReachableServers, source: dict[str, Any], *, port: int, avoided: dict[str, float]
     ) -> None:
         self._reachable, self._source, self._port = reachable, source, port
-        self._addresses = reachable.addresses
+        self._addresses = list(reachable.controls)
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._begun: set[str] = set()
         self._avoided = avoided
@@ -60,9 +59,7 @@ class Relay:
             fetch = partial(self._fetch, shard=shard, peer=peer, is_relay=bool(self._children(child)))
             await self._pass_on(shard, child, await self._reachable.call_one(self._addresses[child], fetch) or peer)
 
-        for outcome in await asyncio.gather(*map(deliver, self._children(place)), return_exceptions=True):
-            if outcome is not None:
-                raise outcome
+        await wait_for_all(map(deliver, self._children(place)))
 
     async def _fetch(
         self, control: ServerControl, *, shard: dict[str, Any], peer: str | None, is_relay: bool

@@ -13,6 +13,7 @@ from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
@@ -24,7 +25,7 @@ from gvm_runs.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.rollouts.servers import Address, Names, ServerError
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
-from gvm_trainer.weight_sync.reachable import ReachableServers
+from gvm_trainer.weight_sync.reachable import connected
 from gvm_trainer.weight_sync.relay import Relay
 from gvm_trainer.weight_sync.shards import SHARD_BYTES, Shard, Staging, write_shards
 
@@ -39,6 +40,7 @@ class _StagedWeights(NamedTuple):
     seconds: float
 
 
+@dataclass(eq=False)
 class StagedWeightSync(ABC):
     """The steps of both backends: prefetch, pause, init, start, fetch, then load and finish, resume.
 
@@ -48,20 +50,18 @@ class StagedWeightSync(ABC):
     _is_shared: ClassVar[bool]
     """Whether servers read the files themselves, perhaps on other machines."""
 
-    def __init__(
-        self,
-        urls: Sequence[str],
-        *,
-        directory: Path,
-        timeout_seconds: float,
-        shard_bytes: int = SHARD_BYTES,
-        mid_response: bool = False,
-    ) -> None:
-        self._mid_response = mid_response
-        self._names = Names(urls)
-        self._directory = directory
-        self._timeout_seconds = timeout_seconds
-        self._staging = Staging(shard_bytes)
+    urls: Sequence[str]
+    _: KW_ONLY
+    directory: Path
+    """For the shards. Its contents are deleted."""
+    timeout_seconds: float
+    """Time limit for each step on each server."""
+    shard_bytes: int = SHARD_BYTES
+    mid_response: bool = False
+    """Whether servers load at once, and continue their responses with the new weights."""
+
+    def __post_init__(self) -> None:
+        self._names, self._staging = Names(self.urls), Staging(self.shard_bytes)
         self._version: int | None = None
         self._shards: list[Shard] = []
         self._ahead: _StagedWeights | None = None
@@ -90,7 +90,7 @@ class StagedWeightSync(ABC):
             sent = await self._send(weights, version)
         start = time.monotonic()
         self._shards, self._version = sent.shards, version  # from here on, restarted servers get these
-        deleting = asyncio.create_task(asyncio.to_thread(self._keep_only, self._directory / str(version)))
+        deleting = asyncio.create_task(asyncio.to_thread(self._keep_only, self.directory / str(version)))
         try:
             async with self._track_addresses() as addresses:
                 lost = await self._distribute(addresses, version)
@@ -109,8 +109,8 @@ class StagedWeightSync(ABC):
         if self._version is None:
             raise WeightSyncError(f"rollout server {url}: there are no weights to restore, none were pushed yet")
         # Every request that reaches the restarted server calls this. The first one does the work.
-        async with self._restoring[url], open_http(self._timeout_seconds) as http:
-            control = ServerControl(http, url, timeout_seconds=self._timeout_seconds)
+        async with self._restoring[url], open_http(self.timeout_seconds) as http:
+            control = ServerControl(http, url, timeout_seconds=self.timeout_seconds)
             if await control.version() != str(self._version):
                 lost = await self._distribute([Address(url)], self._version)
                 if url in lost:
@@ -119,11 +119,11 @@ class StagedWeightSync(ABC):
     def close(self) -> None:
         """Delete the shards."""
         self._version = self._ahead = None
-        shutil.rmtree(self._directory, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     async def _send(self, weights: Weights, version: int) -> _StagedWeights:
         start = time.monotonic()
-        folder = self._directory / str(version)
+        folder = self.directory / str(version)
         written: asyncio.Queue[Shard | None] = asyncio.Queue()
         loop = asyncio.get_running_loop()
 
@@ -152,32 +152,22 @@ class StagedWeightSync(ABC):
         async with self._names.following(update):
             yield addresses
 
-    @asynccontextmanager
-    async def _connect(self, addresses: Sequence[Address]) -> AsyncIterator[ReachableServers]:
-        async with open_http(self._timeout_seconds) as http:
-            yield ReachableServers(
-                {a: ServerControl(http, a.url, timeout_seconds=self._timeout_seconds) for a in addresses}
-            )
-
     async def _distribute(self, addresses: Sequence[Address], version: int) -> dict[str, ServerError]:
         """Load the shards into these servers. Returns those that could not be reached, by URL."""
         shards = [shard.announce(self._location(shard)) for shard in self._shards]
-        async with self._connect(addresses) as reachable:
+        async with connected(addresses, self.timeout_seconds) as reachable:
             try:
-                await reachable.call_all(partial(ServerControl.pause, mid_response=self._mid_response))
-                await self._fetch_all(reachable, shards)
+                await reachable.call_all(partial(ServerControl.pause, mid_response=self.mid_response))
+                try:
+                    await reachable.call_all(partial(self._fetch, shards=shards))
+                except WeightSyncError:
+                    await reachable.try_call_all(ServerControl.abandon)
+                    raise
                 await reachable.call_all(partial(_commit, version=version))
             finally:
                 # A server that stays paused would hold all later requests until their clients give up.
                 await reachable.try_call_all(ServerControl.resume)
         return reachable.lost
-
-    async def _fetch_all(self, reachable: ReachableServers, shards: list[dict[str, Any]]) -> None:
-        try:
-            await reachable.call_all(partial(self._fetch, shards=shards))
-        except WeightSyncError:
-            await reachable.try_call_all(ServerControl.abandon)
-            raise
 
     async def _fetch(self, control: ServerControl, shards: list[dict[str, Any]]) -> None:
         await control.init(self._init_info())
@@ -192,7 +182,7 @@ class StagedWeightSync(ABC):
             return write_shards(folder, weights, staging=self._staging, is_shared=self._is_shared, on_written=announce)
 
     def _keep_only(self, folder: Path) -> None:
-        for path in self._directory.iterdir():
+        for path in self.directory.iterdir():
             if path != folder:
                 shutil.rmtree(path, ignore_errors=True)
 
@@ -205,46 +195,26 @@ async def _commit(control: ServerControl, version: int) -> None:
     await control.finish(version)
 
 
+@dataclass(eq=False, kw_only=True)
 class HttpWeightSync(StagedWeightSync):
-    """Servers fetch from a file server on rank 0, and from each other (server backend `gvm_http`).
-
-    Args:
-        urls: the rollout servers.
-        directory: directory for shards. Its contents are deleted.
-        advertise_host: name or address under which servers reach this process.
-        port: port to listen on; 0 chooses a free one.
-        bind_host: address to bind; "" for all.
-        timeout_seconds: time limit for each step on each server.
-        mid_response: whether servers load at once, and continue their responses with the new weights.
-    """
+    """Servers fetch from a file server on rank 0, and from each other (server backend `gvm_http`)."""
 
     _is_shared = False
+    advertise_host: str
+    """Name or address under which servers reach this process."""
+    port: int
+    """0 chooses a free one."""
+    bind_host: str = ""
+    """Empty for all addresses."""
 
-    def __init__(
-        self,
-        urls: Sequence[str],
-        *,
-        directory: Path,
-        advertise_host: str,
-        port: int,
-        bind_host: str = "",
-        timeout_seconds: float,
-        shard_bytes: int = SHARD_BYTES,
-        mid_response: bool = False,
-    ) -> None:
-        super().__init__(
-            urls,
-            directory=directory,
-            timeout_seconds=timeout_seconds,
-            shard_bytes=shard_bytes,
-            mid_response=mid_response,
-        )
+    def __post_init__(self) -> None:
+        super().__post_init__()
         # Both ends belong to this run, so the token does not have to be configured or stored.
         self._token = secrets.token_urlsafe(32)
-        directory.mkdir(parents=True, exist_ok=True)
-        self._server = FileServer(directory, host=bind_host, port=port, token=self._token)
+        self.directory.mkdir(parents=True, exist_ok=True)
+        self._server = FileServer(self.directory, host=self.bind_host, port=self.port, token=self._token)
         self._avoided: dict[str, float] = {}
-        host = f"[{advertise_host}]" if ":" in advertise_host else advertise_host
+        host = f"[{self.advertise_host}]" if ":" in self.advertise_host else self.advertise_host
         self._base_url = f"http://{host}:{self._server.port}"
 
     def _init_info(self) -> dict[str, Any]:
@@ -254,8 +224,7 @@ class HttpWeightSync(StagedWeightSync):
         return f"{self._base_url}/{shard.path.parent.name}/{shard.path.name}"
 
     async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
-        """See `StagedWeightSync._prefetch`."""
-        async with self._track_addresses() as addresses, self._connect(addresses) as reachable:
+        async with self._track_addresses() as addresses, connected(addresses, self.timeout_seconds) as reachable:
             relay, sending = Relay(reachable, self._init_info(), port=self._server.port, avoided=self._avoided), []
             try:
                 while shard := await written.get():
@@ -273,15 +242,12 @@ class HttpWeightSync(StagedWeightSync):
 
 
 class FilesystemWeightSync(StagedWeightSync):
-    """Servers read from `directory`, which they share with the learner (server backend `gvm_filesystem`).
-
-    Its contents are deleted.
-    """
+    """Servers read from `directory`, which they share with the learner (server backend `gvm_filesystem`)."""
 
     _is_shared = True
 
     def _init_info(self) -> dict[str, Any]:
-        return {"directory": str(self._directory.resolve())}
+        return {"directory": str(self.directory.resolve())}
 
     def _location(self, shard: Shard) -> str:
         return f"{shard.path.parent.name}/{shard.path.name}"

@@ -13,8 +13,8 @@ from drawn_samples import named, rollout_of
 
 from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.gang import Gang, _pickle
+from gvm_trainer.engine.measurements import ScoringBatch, collate_scoring
 from gvm_trainer.engine.scatter import Shard, scatter
-from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.losses.batching import collate
 
 SEQUENCES = [TokenSequence(prompt_token_ids=(i,), response_token_ids=np.full(i, i, np.int32)) for i in range(1, 6)]

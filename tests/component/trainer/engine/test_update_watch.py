@@ -3,7 +3,7 @@
 import math
 
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
+from gvm_trainer.steps.update import UpdateWatch, skipped_message
 
 
 def updates(*losses: float) -> list[UpdateStats]:

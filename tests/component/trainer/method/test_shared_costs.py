@@ -15,7 +15,7 @@ from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.prefixes import PrefixTree, common_length, expected_shared
-from gvm_trainer.method.baselines.response_costs import response_costs
+from gvm_trainer.method.baselines.thinning import response_costs
 from gvm_trainer.method.tuning.cost_model import CostModel, Selection
 from gvm_trainer.method.tuning.tuner import Tuner
 from gvm_trainer.records.work import sampling_work

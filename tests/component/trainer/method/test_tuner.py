@@ -90,10 +90,10 @@ class Run:
             )
 
     def resume(self, directory):
-        for part in (self.schedule, *self.parts):
+        for part in self.parts:
             part.save(directory)
         self.start()
-        for part in (self.schedule, *self.parts):
+        for part in self.parts:
             part.load(directory)
 
     def iterate(self, times=1):

@@ -19,7 +19,8 @@ from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.engine.fingerprint import fingerprint
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.weight_sync import SyncResult, WeightSyncError, policy_sync
+from gvm_trainer.weight_sync import policy_sync
+from gvm_trainer.weight_sync.contract import SyncResult, WeightSyncError
 from gvm_trainer.weight_sync.parity import ParityCheck
 
 SOURCES = {

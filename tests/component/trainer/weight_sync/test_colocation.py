@@ -30,9 +30,9 @@ from gvm_checks.plan.fields import with_fields
 from gvm_trainer.engine.collective import Collective, open_collective
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.weight_sync import FilesystemWeightSync
 from gvm_trainer.weight_sync.colocation import Room, Turns, for_updates, make_room, with_gpu_turns
 from gvm_trainer.weight_sync.live_weights import LiveWeights
+from gvm_trainer.weight_sync.staged import FilesystemWeightSync
 
 
 class Gang:

@@ -24,8 +24,8 @@ from torch import Tensor
 from weight_server import FakeServer
 
 from gvm_api.errors import InvalidInputError
-from gvm_trainer.weight_sync import NcclWeightSync, WeightSyncError
-from gvm_trainer.weight_sync.nccl import CudaEndpoint, run_in_daemon
+from gvm_trainer.weight_sync.contract import WeightSyncError
+from gvm_trainer.weight_sync.nccl import CudaEndpoint, NcclWeightSync, run_in_daemon
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary
 
 WEIGHTS = [

@@ -17,7 +17,7 @@ from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import SequenceScore
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
-from gvm_trainer.weight_sync import WeightSyncError
+from gvm_trainer.weight_sync.contract import WeightSyncError
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.probes import Sampled
 

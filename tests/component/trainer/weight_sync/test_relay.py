@@ -16,7 +16,8 @@ from listed_weights import ListedWeights
 from starlette.responses import Response
 
 from gvm_api import env
-from gvm_trainer.weight_sync import HttpWeightSync, WeightSyncError
+from gvm_trainer.weight_sync.contract import WeightSyncError
+from gvm_trainer.weight_sync.staged import HttpWeightSync
 from gvm_vllm.prefetch import PrefetchEndpoint
 from gvm_vllm.shards import HttpSource
 

@@ -18,8 +18,8 @@ from name_service import NameService, run_with
 from torch import Tensor
 from weight_server import FakeServer
 
-from gvm_trainer.weight_sync import FilesystemWeightSync, HttpWeightSync, WeightSyncError
-from gvm_trainer.weight_sync.contract import SyncResult, UnreachableError
+from gvm_trainer.weight_sync.contract import SyncResult, UnreachableError, WeightSyncError
+from gvm_trainer.weight_sync.staged import FilesystemWeightSync, HttpWeightSync
 from gvm_vllm import shards as plugin
 
 

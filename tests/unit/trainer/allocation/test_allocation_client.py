@@ -23,8 +23,8 @@ from gvm_runs.disk.storage import StorageError
 from gvm_tasks.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.method.schedules.base import outcomes
-from gvm_trainer.method.schedules.budgets import main_budget, pilot_sizes
 from gvm_trainer.method.schedules.sequential import groups_with_rules
+from gvm_trainer.method.schedules.two_stage.pilot import main_budget, pilot_sizes
 from gvm_trainer.method.schedules.two_stage.schedule import groups_with_plan
 
 PROMPTS = [Prompt(id=name, text="", token_ids=(1,), answer="") for name in ("a", "b", "c")]

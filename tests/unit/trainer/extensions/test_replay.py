@@ -11,7 +11,7 @@ from safetensors.numpy import load_file, save_file
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.extensions.replay.buffer import KEPT_PER_PROMPT, ReplayBuffer
-from gvm_trainer.method.estimator.advantages.raft import Raft
+from gvm_trainer.method.estimator.algorithms import Raft
 from gvm_trainer.method.estimator.weighting import Estimator, StoredResponse, Weighting, training_samples
 
 

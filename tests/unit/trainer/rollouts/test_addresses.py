@@ -29,8 +29,8 @@ from rollout_servers import (
 )
 
 from gvm_tasks.datatypes.completion import Completion
-from gvm_trainer.rollouts.client import RolloutClient, RolloutError
-from gvm_trainer.rollouts.servers import ServerGoneError, http_timeout, resolve_servers
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.servers import RolloutError, ServerGoneError, http_timeout, resolve_servers
 from gvm_trainer.weight_sync.probes import probe_every_server
 
 

@@ -3,8 +3,8 @@
 import pytest
 from rollout_servers import A, B, Servers, assert_each_once, open_client, requests_for, sample
 
-from gvm_trainer.rollouts.client import RolloutError, SamplingParams
-from gvm_trainer.rollouts.servers import Fleet
+from gvm_trainer.rollouts.messages import SamplingParams
+from gvm_trainer.rollouts.servers import Fleet, RolloutError
 
 
 def test_every_request_is_answered_once_with_the_rollout_of_its_own_seed() -> None:

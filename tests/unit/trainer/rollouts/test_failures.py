@@ -30,8 +30,7 @@ from rollout_servers import (
 )
 
 from gvm_tasks.datatypes.completion import Completion
-from gvm_trainer.rollouts.client import RolloutError
-from gvm_trainer.rollouts.servers import Fleet
+from gvm_trainer.rollouts.servers import Fleet, RolloutError
 
 
 def test_an_outage_ends_in_an_error_that_names_server_and_cause() -> None:

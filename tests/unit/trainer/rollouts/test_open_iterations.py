@@ -8,7 +8,8 @@ import pytest
 from rollout_servers import A, Servers, collect, down, healthy, open_client, requests_for, sample_lines, serving, until
 
 from gvm_tasks.datatypes.completion import Completion
-from gvm_trainer.rollouts.client import RolloutError, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
+from gvm_trainer.rollouts.servers import RolloutError
 
 
 def across_syncs(*labels: str) -> Completion:

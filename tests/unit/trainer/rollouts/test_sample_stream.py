@@ -7,7 +7,7 @@ import pytest
 from drawn_samples import completion_of
 
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
-from gvm_trainer.rollouts.client import RolloutError
+from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.rollouts.stream import Call, CallDemand, CallEnd, Row, SampleStream
 
 

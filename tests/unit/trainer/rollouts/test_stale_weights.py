@@ -18,8 +18,7 @@ from rollout_servers import (
     serving,
 )
 
-from gvm_trainer.rollouts.client import RolloutError
-from gvm_trainer.rollouts.servers import ServerError
+from gvm_trainer.rollouts.servers import RolloutError, ServerError
 
 
 @pytest.mark.parametrize("version", [7, 0, -2])

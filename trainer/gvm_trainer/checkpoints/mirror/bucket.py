@@ -5,7 +5,7 @@ import math
 import os
 import re
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from functools import cache
@@ -15,10 +15,11 @@ from urllib.parse import quote
 
 from obstore.exceptions import BaseError
 from obstore.store import ObjectStore, from_url
+from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 
 from gvm_api.errors import SpecError
 from gvm_api.load import one_line
-from gvm_api.outages import Transient
+from gvm_api.outages import Outage, Transient
 from gvm_api.spec.mirror import SECRETS, MirrorSpec, is_credential
 
 _PART_BYTES = 8 * 2**20
@@ -71,6 +72,10 @@ class Bucket:
         with _as_mirror_error(f"{self.url}/{key} cannot be read", self._secrets):
             return bytes(await (await self._store.get_async(key)).bytes_async())
 
+    async def read_text(self, key: str, listed: Container[str]) -> str:
+        """The text of a small file. Empty unless it is `listed`."""
+        return (await self.read(key)).decode(errors="replace") if key in listed else ""
+
     async def write(self, key: str, content: bytes) -> None:
         """Create or replace a small file."""
         with _as_mirror_error(f"{self.url}/{key} cannot be written", self._secrets):
@@ -87,8 +92,7 @@ class Bucket:
     ) -> None:
         """Copy a file of any size, or the rest of it. It is read in ranges, because the timeout applies to a request.
 
-        Args:
-            on_progress: gets the size of `file` whenever it has grown.
+        `on_progress` gets the size of `file` whenever it has grown.
 
         Raises:
             OSError: `file` cannot be written.
@@ -101,9 +105,8 @@ class Bucket:
                 while starts or parts:
                     while starts and len(parts) < _AT_ONCE:
                         start = starts.popleft()
-                        parts.append(
-                            asyncio.create_task(self._read_range(key, start, min(start + _PART_BYTES, num_bytes)))
-                        )
+                        reading = self._read_range(key, start, min(start + _PART_BYTES, num_bytes))
+                        parts.append(asyncio.create_task(reading))
                     await asyncio.to_thread(target.write, await parts.popleft())
                     on_progress(target.tell())
         finally:
@@ -177,6 +180,27 @@ def check_credentials(spec: MirrorSpec, credentials: Mapping[str, str]) -> None:
             f"there are no credentials for {spec.endpoint}",
             f"pass them through learner.envFrom, e.g. {example}, or export them before `gvm run`",
         )
+
+
+async def retried[T](
+    attempt: Callable[[], Awaitable[T]], outage: Outage, *, unless: Callable[[MirrorError], bool] = lambda _: False
+) -> T:
+    """The result of the first attempt that succeeds. `attempt` is a coroutine function.
+
+    Raises:
+        MirrorError: `unless` is true of it.
+        OutageError: the store fails until the deadline.
+    """
+
+    def pause(state: RetryCallState) -> float:
+        error = state.outcome and state.outcome.exception()
+        assert isinstance(error, MirrorError), "nothing else is retried"
+        return outage.failed(error.cause, error.transient)
+
+    is_worth_it = retry_if_exception(lambda error: isinstance(error, MirrorError) and not unless(error))
+    result: T = await AsyncRetrying(retry=is_worth_it, wait=pause)(attempt)
+    outage.worked()
+    return result
 
 
 def _options(spec: MirrorSpec) -> dict[str, Any]:

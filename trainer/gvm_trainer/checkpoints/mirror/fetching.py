@@ -60,11 +60,15 @@ class Fetch:
 
     async def _download(self, on_progress: Callable[[float], None]) -> None:
         total, done = sum(self._sizes.values()), 0
+
+        def report(file_bytes: int) -> None:
+            on_progress((done + file_bytes) / total)
+
         for key, size in self._sizes.items():
             file = self._staging / key
             if key in self._records and file.exists() and file.stat().st_size != size:
                 file.unlink()  # it may have been replaced since
-            await self._bucket.download(key, size, file, partial(_report, on_progress, done, total))
+            await self._bucket.download(key, size, file, report)
             done += size
 
     def _publish(self, downloaded: Path) -> None:
@@ -79,7 +83,3 @@ def discard_downloads(run: RunDirectory, *, kept: Path | None = None) -> None:
     for folder in run.checkpoints.glob(f"{_STAGING}*"):
         if folder != kept:
             shutil.rmtree(folder)
-
-
-def _report(on_progress: Callable[[float], None], done: int, total: int, file_bytes: int) -> None:
-    on_progress((done + file_bytes) / total)

@@ -21,9 +21,8 @@ from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
 from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
 from gvm_trainer.checkpoints.mirror import layout
-from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
+from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError, retried
 from gvm_trainer.checkpoints.mirror.fetching import Fetch, OnProgress, discard_downloads
-from gvm_trainer.checkpoints.mirror.retrying import retried
 
 logger = logging.getLogger(__name__)
 
@@ -129,7 +128,7 @@ class _Restore:
             await self.bucket.write(_PROBE, b"")  # detects read-only credentials before the run starts
             await self.bucket.delete([_PROBE])
             self.has_access = self.outage.has_worked = True
-        owner = await self._read_text(layout.OWNER, sizes)
+        owner = await self.bucket.read_text(layout.OWNER, sizes)
         is_ours, complete = layout.is_owner(self.files.path, owner), layout.complete_checkpoints(sizes)
         newer = [iteration for iteration in complete if iteration >= self.checkpoints.next_iteration]
         self.has_seen_newer |= bool(newer)
@@ -184,13 +183,13 @@ class _Restore:
     async def _delete_superseded(self, sizes: Mapping[str, int]) -> None:
         """Older checkpoints that the run has written anew elsewhere must not replace those in the mirror."""
         for iteration, path in list(self.files.find_checkpoints().items())[:-1]:
-            mirrored_sums = await self._read_text(f"checkpoints/{path.name}/{SUMS}", sizes)
+            mirrored_sums = await self.bucket.read_text(f"checkpoints/{path.name}/{SUMS}", sizes)
             if mirrored_sums and mirrored_sums != await asyncio.to_thread(sums_text, path):
                 await asyncio.to_thread(self.checkpoints.delete, iteration)
 
     async def _identity(self, iteration: int, sizes: Mapping[str, int], *, is_ours: bool) -> Identity:
         folder = f"checkpoints/{self.files.checkpoint(iteration).name}"
-        if mirrored_id := await self._read_text(f"{folder}/{RUN_ID}", sizes):
+        if mirrored_id := await self.bucket.read_text(f"{folder}/{RUN_ID}", sizes):
             key, is_same_run = f"{folder}/{JOB}", mirrored_id == run_id(self.files.path)
             if not is_same_run:
                 await self._check_prompts(folder, sizes)
@@ -198,9 +197,9 @@ class _Restore:
             key, is_same_run = JOB, is_ours
         return Identity(
             place=self.bucket.url,
-            job_text=await self._read_text(key, sizes),
-            inputs=comparable(self.inputs, await self._read_text(f"{folder}/{ORIGIN}", sizes)),
-            inputs_text=await self._read_text(f"{folder}/{RunInputs.FILE}", sizes),
+            job_text=await self.bucket.read_text(key, sizes),
+            inputs=comparable(self.inputs, await self.bucket.read_text(f"{folder}/{ORIGIN}", sizes)),
+            inputs_text=await self.bucket.read_text(f"{folder}/{RunInputs.FILE}", sizes),
             is_same_run=is_same_run,
         )
 
@@ -209,7 +208,7 @@ class _Restore:
         if (latest := self.checkpoints.latest()) is None:
             return
         try:
-            mirrored = LoopState.read(await self._read_text(f"{folder}/loop.json", sizes))
+            mirrored = LoopState.read(await self.bucket.read_text(f"{folder}/loop.json", sizes))
         except ValueError:  # reported when the checkpoint is fetched or loaded
             return
         local = self.checkpoints.load(latest)
@@ -223,21 +222,18 @@ class _Restore:
         """Another job that has no checkpoint yet keeps the mirror if it is still running."""
         other_job = Identity(
             place=self.bucket.url,
-            job_text=await self._read_text(JOB, sizes),
+            job_text=await self.bucket.read_text(JOB, sizes),
             inputs=self.inputs,
-            inputs_text=await self._read_text(RunInputs.FILE, sizes),
+            inputs_text=await self.bucket.read_text(RunInputs.FILE, sizes),
             is_same_run=False,
         )
         if not other_job.differences(self.job, **_REFUSAL):
             return ""
-        before = (sizes, await self._read_text(layout.HEARTBEAT, sizes))
+        before = (sizes, await self.bucket.read_text(layout.HEARTBEAT, sizes))
         for poll in range(_NUM_POLLS):
             self.on_progress("waiting for another job in the mirror", poll / _NUM_POLLS)
             await asyncio.sleep(_POLL_SECONDS)
             now = await self.bucket.sizes()
-            if (now, await self._read_text(layout.HEARTBEAT, now)) != before:
+            if (now, await self.bucket.read_text(layout.HEARTBEAT, now)) != before:
                 other_job.check(self.job, **_REFUSAL)
         return f"{self.bucket.url} has the records of another job, which ended without a checkpoint; they are replaced"
-
-    async def _read_text(self, key: str, sizes: Mapping[str, int]) -> str:
-        return (await self.bucket.read(key)).decode(errors="replace") if key in sizes else ""

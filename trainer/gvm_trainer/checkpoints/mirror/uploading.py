@@ -10,6 +10,7 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.iteration import Mirror
@@ -20,9 +21,8 @@ from gvm_runs.disk.checksums import SUMS, sums_text
 from gvm_runs.disk.storage import replace_text
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror import layout
-from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
+from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError, retried
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
-from gvm_trainer.checkpoints.mirror.retrying import retried
 from gvm_trainer.checkpoints.public_job import public_content
 
 logger = logging.getLogger(__name__)
@@ -38,25 +38,20 @@ class TakenError(MirrorError):
     """Another run uses the mirror."""
 
 
+@dataclass(eq=False)
 class Uploader:
-    """Uploads one run directory, and downloads the best and the good checkpoints if only the mirror has them.
+    """Uploads one run directory, and downloads the best and the good checkpoints if only the mirror has them."""
 
-    Args:
-        on_trouble: called after every pass with what went wrong, or with an empty string.
-        deadline_seconds: how long `finish` waits for a failing store. Training never waits for it.
-    """
+    bucket: Bucket
+    run_dir: Path
+    checkpoints: Checkpoints
+    on_trouble: Callable[[str], None]
+    """Called after every pass with what went wrong, or with an empty string."""
+    deadline_seconds: float
+    """How long `finish` waits for a failing store. Training never waits for it."""
 
-    def __init__(
-        self,
-        bucket: Bucket,
-        run_dir: Path,
-        checkpoints: Checkpoints,
-        *,
-        on_trouble: Callable[[str], None],
-        deadline_seconds: float,
-    ) -> None:
-        self._bucket, self._run, self._checkpoints = bucket, RunDirectory(run_dir), checkpoints
-        self._on_trouble, self._deadline_seconds = on_trouble, deadline_seconds
+    def __post_init__(self) -> None:
+        self._run = RunDirectory(self.run_dir)
         self._due, self._one_pass = asyncio.Event(), asyncio.Lock()
         self._has_begun = False
         self._taken: TakenError | None = None
@@ -114,7 +109,7 @@ class Uploader:
             TakenError: another run has taken the mirror over.
             OutageError: the store fails until the deadline.
         """
-        outage = Outage("the mirror", deadline_seconds=self._deadline_seconds, has_worked=True)
+        outage = Outage("the mirror", deadline_seconds=self.deadline_seconds, has_worked=True)
 
         async def attempt() -> None:
             num_before = self._num_bytes
@@ -131,7 +126,7 @@ class Uploader:
             try:
                 await self._send_all(is_last=is_last)
             except OSError as error:
-                failure = MirrorError(f"{self._run.path} cannot be used: {error}")
+                failure = MirrorError(f"{self.run_dir} cannot be used: {error}")
                 self._report_trouble(str(failure))
                 raise failure from error
             except MirrorError as error:
@@ -141,7 +136,7 @@ class Uploader:
 
     def _report_trouble(self, trouble: str) -> None:
         self._trouble = trouble
-        self._on_trouble(trouble)
+        self.on_trouble(trouble)
 
     async def _send_all(self, *, is_last: bool) -> None:
         await self._check_owner()
@@ -152,7 +147,7 @@ class Uploader:
             is_needed = is_last or iteration in (max(on_volume), *self._wanted(list(on_volume)))
             if self._due.is_set() and not is_needed:
                 continue  # a newer one goes first
-            async with self._checkpoints.held(iteration) as is_there:
+            async with self.checkpoints.held(iteration) as is_there:
                 if is_there:
                     await self._send_records()  # first, so that each checkpoint in the mirror has its records
                     await self._send_folder(on_volume[iteration])
@@ -160,12 +155,12 @@ class Uploader:
         await self._fetch_wanted()
         if is_last:
             await self._send_folder(self._run.final_model)
-            await asyncio.to_thread(self._checkpoints.prune, self._checkpoints.best)
+            await asyncio.to_thread(self.checkpoints.prune, self.checkpoints.best)
             await self._prune(max(on_volume, default=0))
 
     def _wanted(self, iterations: list[int]) -> set[int]:
         """Which of these checkpoints the run keeps for their model, and not for being among the newest."""
-        checkpoints = self._checkpoints
+        checkpoints = self.checkpoints
         best = {checkpoints.best} if checkpoints.keep_best and checkpoints.best is not None else set()
         if checkpoints.good is None:
             return best
@@ -173,11 +168,11 @@ class Uploader:
 
     async def _fetch_wanted(self) -> None:
         """Fetch the `_wanted` checkpoints that only the mirror has."""
-        checkpoints = self._checkpoints
+        checkpoints = self.checkpoints
         mirrored = {at for at in layout.complete_checkpoints(self._sizes) if at < checkpoints.next_iteration}
         wanted = self._wanted(sorted({*mirrored, *checkpoints.iterations()}))
         for iteration in mirrored & wanted - {*self._damaged, *checkpoints.iterations()}:
-            if fault := await Fetch(self._bucket, self._run, self._sizes, iteration).run():
+            if fault := await Fetch(self.bucket, self._run, self._sizes, iteration).run():
                 role = "best" if iteration == checkpoints.best else "good"
                 logger.warning("the %s checkpoint is not restored: %s", role, fault)
                 self._damaged.add(iteration)
@@ -185,67 +180,67 @@ class Uploader:
 
     async def _check_owner(self) -> None:
         """List the mirror, and make sure that it is this run's."""
-        file, sizes = self._run.path / layout.OWNER, await self._bucket.sizes()
-        owner = (await self._bucket.read(layout.OWNER)).decode(errors="replace") if layout.OWNER in sizes else ""
-        is_ours, complete = layout.is_owner(self._run.path, owner), layout.complete_checkpoints(sizes)
-        is_behind = bool(complete) and complete[-1] >= self._checkpoints.next_iteration
+        file, sizes = self.run_dir / layout.OWNER, await self.bucket.sizes()
+        owner = await self.bucket.read_text(layout.OWNER, sizes)
+        is_ours, complete = layout.is_owner(self.run_dir, owner), layout.complete_checkpoints(sizes)
+        is_behind = bool(complete) and complete[-1] >= self.checkpoints.next_iteration
         if not is_ours and (owner or is_behind):
             fix = f"delete {layout.OWNER} there to let this one replace the other's records and checkpoints"
             if is_behind:
                 fix = f"restart this one to continue from the newer checkpoint of iteration {complete[-1]}"
             self._taken = TakenError(
-                f"another run has begun or continued in {self._bucket.url}, so this one uploads nothing; give each "
+                f"another run has begun or continued in {self.bucket.url}, so this one uploads nothing; give each "
                 f"run its own url, or {fix}"
             )
             raise self._taken
         if not is_ours:
             self._sent = {}  # another run may have replaced those files
         if is_ours and not self._has_begun:  # an iteration's files are written once, and most have been sent
-            files = await asyncio.to_thread(_versions, layout.records, self._run.path)
+            files = await asyncio.to_thread(_versions, layout.records, self.run_dir)
             self._sent = {key: stamp for key, stamp in files.items() if "/" in key and sizes.get(key) == stamp[0]}
         if not (is_ours and self._has_begun):  # a new ID ends the uploads of the run that this one was restored from
             new_owner = secrets.token_hex(16)
             replace_text(file, f"{new_owner}\n{owner}")  # both, because the next line may fail
-            await self._bucket.write(layout.OWNER, new_owner.encode())
+            await self.bucket.write(layout.OWNER, new_owner.encode())
         self._has_begun, self._sizes = True, sizes
         if not complete:
-            await self._bucket.write(layout.HEARTBEAT, secrets.token_hex(16).encode())
+            await self.bucket.write(layout.HEARTBEAT, secrets.token_hex(16).encode())
             self._sizes[layout.HEARTBEAT] = 0
 
     async def _send_records(self) -> None:
-        for key, version in (await asyncio.to_thread(_versions, layout.records, self._run.path)).items():
+        for key, version in (await asyncio.to_thread(_versions, layout.records, self.run_dir)).items():
             if self._is_sent(key, version):
                 continue
-            path = self._run.path / key
+            path = self.run_dir / key
             if path.suffix == ".parquet":
-                await self._bucket.upload(key, path)
+                await self.bucket.upload(key, path)
             else:  # it may grow meanwhile
-                await self._bucket.write(key, await asyncio.to_thread(public_content, path))
+                await self.bucket.write(key, await asyncio.to_thread(public_content, path))
             self._record_sent(key, version)
 
     async def _send_folder(self, folder: Path) -> None:
         """Send a checkpoint or the trained model. In the mirror it has no checksums until it is complete."""
-        prefix = f"{folder.relative_to(self._run.path).as_posix()}/"
+        prefix = f"{folder.relative_to(self.run_dir).as_posix()}/"
         marker, sums = prefix + SUMS, (await asyncio.to_thread(sums_text, folder)).encode()
-        if marker in self._sizes and await self._bucket.read(marker) == sums:
+        if marker in self._sizes and await self.bucket.read(marker) == sums:
             return
         files = await asyncio.to_thread(_versions, _files, folder)
         files.pop(SUMS, None)
         await self._delete(key for key in self._sizes if key.startswith(prefix) and key[len(prefix) :] not in files)
         for name, version in files.items():
             if not self._is_sent(prefix + name, version):
-                await self._bucket.upload(prefix + name, folder / name)
+                await self.bucket.upload(prefix + name, folder / name)
                 self._record_sent(prefix + name, version)
         if folder == self._run.checkpoint(0) and (await asyncio.to_thread(sums_text, folder)).encode() != sums:
             return  # sft has replaced its checkpoint meanwhile, so the files may be from both
-        await self._bucket.write(marker, sums)
+        await self.bucket.write(marker, sums)
         self._record_sent(marker, (len(sums), 0))
 
     async def _prune(self, newest: int) -> None:
         """Keep as many complete checkpoints as the run directory does, and all that are newer."""
         complete = [iteration for iteration in layout.complete_checkpoints(self._sizes) if iteration <= newest]
         if newest in complete:
-            old = set(range(newest)) - {*self._checkpoints.kept(complete), *self._run.find_checkpoints()}
+            old = set(range(newest)) - {*self.checkpoints.kept(complete), *self._run.find_checkpoints()}
             await self._delete(k for k in self._sizes if layout.iteration_of(k) in old or k == layout.HEARTBEAT)
 
     async def _delete(self, keys: Iterable[str]) -> None:
@@ -253,7 +248,7 @@ class Uploader:
         for key in ordered:
             del self._sizes[key]
             self._sent.pop(key, None)
-        await self._bucket.delete(ordered)
+        await self.bucket.delete(ordered)
 
     def _is_sent(self, key: str, version: _Version) -> bool:
         return key in self._sizes and self._sent.get(key) == version

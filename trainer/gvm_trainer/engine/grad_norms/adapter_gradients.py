@@ -9,6 +9,7 @@ Shapes: B sequences; b sequences of a group, padded to L tokens.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import Any
@@ -21,32 +22,22 @@ from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
 from gvm_trainer.losses.batching import TokenBatch
 
 
+@dataclass(eq=False)
 class AdapterGradients:
-    """Adds up the squared gradient norms of a batch while its backward pass runs.
+    """Adds up the squared gradient norms of a batch while its backward pass runs. `score_batch` explains the fields."""
 
-    Args:
-        layers: the adapter's matrices, as linear layers without a bias.
-        tokens: the batch.
-        is_padded: whether the decoder gets padded sequences instead of one row.
-        chunk_elements: largest number of gradients that are formed at once, unless one sequence has more.
-        signed_sum: Σ_b coefficients[b, k] g_b is added to it, where g_b holds the gradients of all layers in turn.
-        coefficients: [B, K], needed with `signed_sum`.
-    """
+    layers: Sequence[nn.Linear]
+    """The adapter's matrices, as linear layers without a bias. A signed sum has their gradients in turn."""
+    tokens: TokenBatch
+    is_padded: bool
+    chunk_elements: int
+    signed_sum: SignedGradientSum | None = None
+    coefficients: Tensor | None = None
 
-    def __init__(
-        self,
-        layers: Sequence[nn.Linear],
-        tokens: TokenBatch,
-        *,
-        is_padded: bool,
-        chunk_elements: int,
-        signed_sum: SignedGradientSum | None = None,
-        coefficients: Tensor | None = None,
-    ) -> None:
-        self._layers, self._signed_sum, self._coefficients = layers, signed_sum, coefficients
-        self._chunk_elements = chunk_elements
-        self._shape = tuple(tokens.mask.shape) if is_padded else (1, len(tokens.input_ids))
-        self._groups = list(_groups(tokens, is_padded=is_padded))
+    def __post_init__(self) -> None:
+        tokens = self.tokens
+        self._shape = tuple(tokens.mask.shape) if self.is_padded else (1, len(tokens.input_ids))
+        self._groups = list(_groups(tokens, is_padded=self.is_padded))
         self.sq_norms = torch.zeros(len(tokens.lengths), device=tokens.input_ids.device)
         """[B] float32, complete after the backward pass."""
 
@@ -55,7 +46,7 @@ class AdapterGradients:
         """The forward and the backward pass must both run in this block, because the latter may repeat the former."""
         with ExitStack() as hooks:
             start = 0
-            for layer in self._layers:
+            for layer in self.layers:
                 hooks.enter_context(layer.register_forward_hook(partial(self._tap, start)))
                 start += layer.in_features * layer.out_features
             yield
@@ -73,14 +64,14 @@ class AdapterGradients:
 
     def _add(self, start: int, inputs: Tensor, grads: Tensor) -> None:
         narrow, wide = sorted((grads.flatten(0, -2), inputs.flatten(0, -2)), key=lambda side: side.shape[1])
-        at_once = max(1, self._chunk_elements // (narrow.shape[1] * wide.shape[1]))
+        at_once = max(1, self.chunk_elements // (narrow.shape[1] * wide.shape[1]))
         parts = (zip(*(torch.split(tensor, at_once) for tensor in group), strict=True) for group in self._groups)
         for rows, index, mask in chain.from_iterable(parts):
             # Half of them are transposed, which changes no norm.
             gradients = ((narrow[index] * mask[..., None]).mT @ wide[index]).flatten(1).float()
             self.sq_norms[rows] += torch.linalg.vector_norm(gradients, dim=1).square()
-            if self._signed_sum is not None and self._coefficients is not None:
-                self._signed_sum.add_gradients(start, gradients, self._coefficients[rows])
+            if self.signed_sum is not None and self.coefficients is not None:
+                self.signed_sum.add_gradients(start, gradients, self.coefficients[rows])
 
 
 class _Tap(torch.autograd.Function):

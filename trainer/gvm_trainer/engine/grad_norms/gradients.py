@@ -16,7 +16,6 @@ from typing import Literal, NamedTuple
 
 import torch
 from torch import Tensor, nn
-from transformers import PreTrainedModel
 
 from gvm_api.errors import SpecError
 from gvm_trainer.engine.grad_norms.adapter_gradients import AdapterGradients
@@ -24,7 +23,7 @@ from gvm_trainer.engine.grad_norms.head_gradients import Head, HeadInputs, resid
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.model.adapter import adapter_layers
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
-from gvm_trainer.engine.model.pretrained import switch_off_dropout
+from gvm_trainer.engine.model.pretrained import keeping_modes, switch_off_dropout
 from gvm_trainer.losses.batching import TokenBatch
 
 NormParameters = Literal["head", "embeddings", "adapter"]
@@ -75,17 +74,16 @@ def score_batch(
         raise ValueError("signed_sum and coefficients go together: give both or neither")
     chunk_elements = chunk_elements or default_chunk_elements(tokens.input_ids.device)
     if parameters == "adapter":
-        adapter_gradients = AdapterGradients(
-            adapter_layers(policy.model),
-            tokens,
-            is_padded=not policy.takes_rows,
-            chunk_elements=chunk_elements,
-            signed_sum=signed_sum,
-            coefficients=coefficients,
-        )
+        layers, is_padded = adapter_layers(policy.model), not policy.takes_rows
+        adapter_gradients = AdapterGradients(layers, tokens, is_padded, chunk_elements, signed_sum, coefficients)
         with adapter_gradients.watching():
-            logprobs = _forward_and_backward(policy, tokens, gathered, chunk_elements)
-        return BatchScores(logprobs, adapter_gradients.sq_norms)
+            hidden, embeddings = _run_decoder(policy, tokens, needs_embeddings=True)
+            assert embeddings is not None, "they were requested"
+            with _whole_head(policy, gathered) as head:
+                inputs = _head_inputs(hidden, tokens)
+                scores = score_head(inputs, head, chunk_elements=chunk_elements, needs_hidden_grads=True)
+            torch.autograd.grad(hidden, embeddings, scores.hidden_grads.to(hidden.dtype))
+        return BatchScores(scores.logprobs, adapter_gradients.sq_norms)
     needs_embeddings = parameters == "embeddings"
     hidden, embeddings = _run_decoder(policy, tokens, needs_embeddings)
     inputs = _head_inputs(hidden, tokens)
@@ -137,16 +135,6 @@ def require_closed_form(policy: TokenLogprobs, parameters: NormParameters) -> No
         )
 
 
-def _forward_and_backward(policy: TokenLogprobs, tokens: TokenBatch, gathered: Gathered, chunk_elements: int) -> Tensor:
-    """Log-probabilities [R], after a backward pass of their sum that goes through all layers."""
-    hidden, embeddings = _run_decoder(policy, tokens, needs_embeddings=True)
-    assert embeddings is not None, "they were requested"
-    with _whole_head(policy, gathered) as head:
-        scores = score_head(_head_inputs(hidden, tokens), head, chunk_elements=chunk_elements, needs_hidden_grads=True)
-    torch.autograd.grad(hidden, embeddings, scores.hidden_grads.to(hidden.dtype))
-    return scores.logprobs
-
-
 def _head_inputs(hidden: Tensor, tokens: TokenBatch) -> HeadInputs:
     return HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=tokens.scored_lengths.tolist())
 
@@ -163,39 +151,16 @@ def _run_decoder(policy: TokenLogprobs, tokens: TokenBatch, needs_embeddings: bo
     if not needs_embeddings:
         with torch.no_grad():
             return policy(tokens, without_head=True)[tokens.contexts], None
-    with torch.enable_grad(), _embeddings_as_leaf(policy.embedding) as leaves, _checkpointing(policy.model):
-        return policy(tokens, without_head=True)[tokens.contexts], leaves[-1]
-
-
-@contextmanager
-def _checkpointing(model: PreTrainedModel) -> Iterator[None]:
-    """Recompute activations if the model is configured to, which transformers only does in training mode.
-
-    The choice is already made when the backward pass recomputes them.
-    """
-    modes = [(module, module.training) for module in model.modules()]
-    switch_off_dropout(model)
-    try:
-        yield
-    finally:
-        for module, mode in modes:
-            module.training = mode
-
-
-@contextmanager
-def _embeddings_as_leaf(embedding: nn.Module) -> Iterator[list[Tensor]]:
-    """Make the embeddings return a leaf, at which the backward pass ends, while the root module runs as usual."""
     leaves: list[Tensor] = []
 
     def cut(_module: nn.Module, _inputs: object, output: Tensor) -> Tensor:
+        """The backward pass ends at this leaf, while the root module runs as usual."""
         leaves.append(output.detach().requires_grad_())
         return leaves[-1]
 
-    handle = embedding.register_forward_hook(cut)
-    try:
-        yield leaves
-    finally:
-        handle.remove()
+    with torch.enable_grad(), policy.embedding.register_forward_hook(cut), keeping_modes(policy.model):
+        switch_off_dropout(policy.model)  # transformers only recomputes activations in the modes that this sets
+        return policy(tokens, without_head=True)[tokens.contexts], leaves[-1]
 
 
 def _zero_padding_grads(embedding: nn.Module, grads: Tensor, input_ids: Tensor) -> Tensor:

@@ -11,6 +11,7 @@ to the head's matrix W is DᵀH, with respect to H it is D W, and ‖DᵀH‖² 
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import torch
 from torch import Tensor, nn
@@ -37,8 +38,7 @@ class HeadInputs:
         return torch.promote_types(self.hidden.dtype, torch.float32)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class HeadScores:
+class HeadScores(NamedTuple):
     """Results of the pass."""
 
     logprobs: Tensor
@@ -77,8 +77,10 @@ def score_head(
 
     See `gradients.score_batch` for the arguments.
     """
-    scores = _zero_scores(inputs)
+    sq_norms = inputs.hidden.new_zeros(len(inputs.lengths), dtype=inputs.dtype)
     # One additional token, which the padding of a group reads and writes.
+    all_logprobs, all_normalisers = sq_norms.new_zeros(2, len(inputs.targets) + 1)
+    hidden_grads = sq_norms.new_zeros(len(all_logprobs), inputs.hidden.shape[1])
     all_hidden, all_targets = nn.functional.pad(inputs.hidden, (0, 0, 0, 1)), nn.functional.pad(inputs.targets, (0, 1))
     for group, is_gram in _groups(inputs.lengths, head.weight.shape, chunk_elements):
         rows, index = group.to(inputs.hidden.device), _token_index(inputs.lengths, group).to(inputs.hidden.device)
@@ -97,22 +99,16 @@ def score_head(
             if gram is not None:
                 gram.baddbmm_(D, D.mT)
             else:
-                scores.sq_norms[rows] += _product_sq_norms(D, H, chunk_elements)
+                sq_norms[rows] += _product_sq_norms(D, H, chunk_elements)
             if needs_hidden_grads:
                 W = head.weight[start : start + D.shape[2]]
-                scores.hidden_grads[index] += (D.to(W.dtype) @ W).to(H.dtype)
+                hidden_grads[index] += (D.to(W.dtype) @ W).to(H.dtype)
             if signed_sum is not None and coefficients is not None:
                 signed_sum.add(start, D, H, coefficients[rows])
         if gram is not None:
-            scores.sq_norms[rows] = (gram * (H @ H.mT)).sum(dim=(1, 2)).clamp(min=0.0)
-        scores.logprobs[index] = logprobs
-        scores.log_normalisers[index] = normalisers
-    return HeadScores(
-        logprobs=scores.logprobs[:-1],
-        log_normalisers=scores.log_normalisers[:-1],
-        sq_norms=scores.sq_norms,
-        hidden_grads=scores.hidden_grads[:-1],
-    )
+            sq_norms[rows] = (gram * (H @ H.mT)).sum(dim=(1, 2)).clamp(min=0.0)
+        all_logprobs[index], all_normalisers[index] = logprobs, normalisers
+    return HeadScores(all_logprobs[:-1], all_normalisers[:-1], sq_norms, hidden_grads[:-1])
 
 
 def residuals_at(inputs: HeadInputs, head: Head, scores: HeadScores, tokens: TokenBatch) -> list[Tensor]:
@@ -172,17 +168,6 @@ class _LogitSlices:
 
     def _at(self, start: int) -> Tensor:
         return self._head.logits(self._hidden, slice(start, start + self._width))
-
-
-def _zero_scores(inputs: HeadInputs) -> HeadScores:
-    """Zeroed scores for the inputs, with one additional token for padding."""
-    zeros = inputs.hidden.new_zeros(len(inputs.targets) + 1, dtype=inputs.dtype)
-    return HeadScores(
-        logprobs=zeros,
-        log_normalisers=zeros.clone(),
-        sq_norms=zeros.new_zeros(len(inputs.lengths)),
-        hidden_grads=zeros.new_zeros(len(zeros), inputs.hidden.shape[1]),
-    )
 
 
 def _groups(lengths: Sequence[int], shape: torch.Size, chunk_elements: int) -> Iterator[tuple[Tensor, bool]]:

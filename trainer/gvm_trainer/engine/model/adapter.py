@@ -8,7 +8,7 @@ store the transpose of W.
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, cast
@@ -27,6 +27,7 @@ from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_host.model_source import base_name
 from gvm_trainer.engine.model.adapted_linear import round_once
 from gvm_trainer.engine.model.language_part import is_other_part
+from gvm_trainer.engine.model.pretrained import keeping_modes
 
 _NAME = "default"
 """Name of the only adapter, as used by PEFT."""
@@ -98,14 +99,15 @@ def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]
 
     They include the constants that its files store. vLLM would replace those with whatever is in new memory.
 
-    Args:
-        model: the policy's Hugging Face model.
-        trained_only: if there is an adapter, return only two matrices for each layer, LAYER.lora_B and LAYER.lora_A,
-            whose product is added to the weight: s B in float32 and A, or Aᵀ and s Bᵀ if the layer stores Wᵀ.
+    With `trained_only`, a model with an adapter gives only two matrices for each layer, LAYER.lora_B and LAYER.lora_A,
+    whose product is added to the weight: s B in float32 and A, or Aᵀ and s Bᵀ if the layer stores Wᵀ.
     """
     layers = dict(_layers(model))
     if layers and trained_only:
-        yield from _matrices(layers)
+        for name, layer in layers.items():
+            left, right = _update_factors(layer)
+            yield right._replace(name=f"{name}.lora_A")
+            yield left._replace(name=f"{name}.lora_B")
         return
     for name, parameter in model.named_parameters():
         layer_name, _, suffix = name.rpartition(".base_layer.")
@@ -121,13 +123,6 @@ def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]
         is_needed = buffer.is_floating_point() or (buffer.dtype == torch.int64 and key != "num_batches_tracked")
         if is_needed and key not in model.get_submodule(layer_name)._non_persistent_buffers_set:
             yield Weight(name, (buffer,), buffer.detach)
-
-
-def _matrices(layers: dict[str, LoraLinear]) -> Iterator[Weight]:
-    for name, layer in layers.items():
-        left, right = _update_factors(layer)
-        yield right._replace(name=f"{name}.lora_A")
-        yield left._replace(name=f"{name}.lora_B")
 
 
 def adapter_parameters(model: nn.Module) -> list[nn.Parameter]:
@@ -146,7 +141,11 @@ def without_adapter(policy: nn.Module) -> Callable[..., Any]:
     """The policy as it was before training: the same module, with its adapter switched off during each call."""
 
     def call(*inputs: object) -> Any:
-        with _adapter_disabled(policy):
+        with keeping_modes(policy), ExitStack() as stack:
+            policy.eval()
+            for _, layer in _layers(policy):
+                layer.enable_adapters(False)
+                stack.callback(layer.enable_adapters, True)
             return policy(*inputs)
 
     return call
@@ -191,15 +190,10 @@ def _layers(model: nn.Module) -> Iterator[tuple[str, LoraLinear]]:
     return ((name, module) for name, module in model.named_modules() if isinstance(module, LoraLinear))
 
 
-def _factors(layer: LoraLinear) -> tuple[nn.Parameter, nn.Parameter, float]:
-    A, B = (matrices[_NAME].get_parameter("weight") for matrices in (layer.lora_A, layer.lora_B))
-    return A, B, float(layer.scaling[_NAME])
-
-
 def _update_factors(layer: LoraLinear) -> tuple[Weight, Weight]:
     """Two matrices, both without a name, whose product is added to the layer's weight."""
-    A, B, scale = _factors(layer)
-    left, right = Weight("", (B,), partial(_scale_matrix, B, scale)), Weight("", (A,), A.detach)
+    (A, B), scale = adapter_parameters(layer), float(layer.scaling[_NAME])
+    left, right = Weight("", (B,), lambda: B.detach().float() * scale), Weight("", (A,), A.detach)
     if layer.fan_in_fan_out:  # it stores Wᵀ
         return _transposed(right), _transposed(left)
     return left, right
@@ -213,23 +207,3 @@ def _compute_merged_weight(
     name: str, weight: Tensor, left: Callable[[], Tensor], right: Callable[[], Tensor]
 ) -> Tensor:
     return merged_weight(name, weight, left(), right())
-
-
-def _scale_matrix(B: Tensor, scale: float) -> Tensor:
-    return B.detach().float() * scale
-
-
-@contextmanager
-def _adapter_disabled(policy: nn.Module) -> Iterator[None]:
-    layers = [layer for _, layer in _layers(policy)]
-    modes = [(module, module.training) for module in policy.modules()]
-    policy.eval()
-    for layer in layers:
-        layer.enable_adapters(False)
-    try:
-        yield
-    finally:
-        for layer in layers:
-            layer.enable_adapters(True)
-        for module, mode in modes:  # in updates, only some modules are in training mode
-            module.training = mode

@@ -1,6 +1,6 @@
 """Compiles the policy before training, and proves on made-up sequences that its gradient stays the same."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 
 import numpy as np
@@ -24,22 +24,15 @@ _TOLERANCE = 0.5
 
 
 def checked_fusion(
-    policy: TokenLogprobs,
-    learner: LearnerSpec,
-    device: torch.device,
-    *,
-    shares_prefixes: bool,
-    warn: Callable[[SpecProblem], None],
-) -> Fusion | None:
-    """None if compiling does not work. Ranks need not agree on that, because compiled code has no collectives."""
+    policy: TokenLogprobs, learner: LearnerSpec, device: torch.device, *, shares_prefixes: bool
+) -> Fusion | SpecProblem:
+    """A warning if compiling does not work. Ranks need not agree on that, because compiled code has no collectives."""
     fusion = Fusion(policy)
     if learner.zero_stage == 3 or not policy.takes_rows or not fusion.layers:
         fault: str | None = "that needs a zeroStage below 3, and layers whose sequences can be packed"
     else:
         fault = fusion_fault(fusion, device, max_tokens=learner.micro_batch_tokens, shares_prefixes=shares_prefixes)
-    if fault:
-        warn(SpecProblem("", f"the learner is not compiled, which makes it slower, because {fault}"))
-    return None if fault else fusion
+    return SpecProblem("", f"the learner is not compiled, which makes it slower, because {fault}") if fault else fusion
 
 
 def fusion_fault(fusion: Fusion, device: torch.device, *, max_tokens: int, shares_prefixes: bool) -> str | None:

@@ -84,10 +84,5 @@ class _Logprobs(torch.autograd.Function):
     @staticmethod
     def backward(ctx: Any, grad: Tensor) -> tuple[Tensor, None, None, None, None]:
         outputs, targets, logprobs = ctx.saved_tensors
-        return (
-            ctx.gradient(grad.contiguous(), outputs.detach(), targets, logprobs, ctx.transform),
-            None,
-            None,
-            None,
-            None,
-        )
+        of_outputs = ctx.gradient(grad.contiguous(), outputs.detach(), targets, logprobs, ctx.transform)
+        return of_outputs, None, None, None, None

@@ -41,12 +41,8 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
     """
     config: Any = model.config.get_text_config()
     forwards_arguments = model._supports_attention_backend and model._supports_flash_attn and model._supports_sdpa
-    if (
-        not (forwards_arguments or model.config.model_type in _WITH_ARGUMENTS)
-        or config.model_type in _WITHOUT_ARGUMENTS
-    ):
-        return False
-    if _mixes_tokens_elsewhere(model):
+    forwards_arguments = forwards_arguments or model.config.model_type in _WITH_ARGUMENTS
+    if not forwards_arguments or config.model_type in _WITHOUT_ARGUMENTS or _mixes_tokens_elsewhere(model):
         return False
     AttentionInterface.register(_NAME, packed_attention)
     model.set_attn_implementation(_NAME)
@@ -86,11 +82,9 @@ def packed_attention(
     """Causal attention, [1, N, H, d].
 
     Args:
-        module: the layer.
         query: [1, H, N, d].
         key: [1, h, N, d].
         value: [1, h, N, d].
-        attention_mask: None.
         cu_seq_lens_q: [B+1] int32, where each sequence begins, and where the last one ends.
         max_length_q: length of the longest sequence.
         branches: which keys each sequence attends to, if the sequences are the branches of a tree.

@@ -102,10 +102,8 @@ class TokenLogprobs(nn.Module):
         One method does both, because sharding hooks are attached to the root module's forward.
 
         Args:
-            tokens: prompts and responses.
             sketch: is given the responses' gradients, one row per sample.
             divergence: also compare with another model at each position.
-            without_head: stop before the head.
         """
         hidden = self._hidden(tokens)
         if without_head:
@@ -160,24 +158,16 @@ class TokenLogprobs(nn.Module):
 
     def decoder_arguments(self, tokens: TokenBatch) -> dict[str, Any]:
         """What transformers' `forward` needs for these tokens, apart from their images."""
-        arguments: dict[str, Any] = {"use_cache": False}
-        if self.takes_rows:
-            arguments["input_ids"] = tokens.computed(tokens.input_ids)[None]
-            arguments["position_ids"] = tokens.computed(tokens.positions)[None]
-            if tokens.prefixes is None:
-                arguments |= {"cu_seq_lens_q": tokens.boundaries, "max_length_q": int(tokens.part_lengths.max())}
-            else:
-                branches = Branches(tokens.prefixes)
-                arguments |= {
-                    "cu_seq_lens_q": branches.boundaries,
-                    "max_length_q": branches.longest,
-                    "branches": branches,
-                }
-        else:
+        if not self.takes_rows:
             assert tokens.prefixes is None, "padded sequences share nothing"
             ids = tokens.input_ids.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, tokens.input_ids)
-            arguments |= {"input_ids": ids, "attention_mask": tokens.mask.long()}
-        return arguments
+            return {"use_cache": False, "input_ids": ids, "attention_mask": tokens.mask.long()}
+        ids, positions = (tokens.computed(values)[None] for values in (tokens.input_ids, tokens.positions))
+        row: dict[str, Any] = {"use_cache": False, "input_ids": ids, "position_ids": positions}
+        if tokens.prefixes is None:
+            return row | {"cu_seq_lens_q": tokens.boundaries, "max_length_q": int(tokens.part_lengths.max())}
+        branches = Branches(tokens.prefixes)
+        return row | {"cu_seq_lens_q": branches.boundaries, "max_length_q": branches.longest, "branches": branches}
 
     def _hidden(self, tokens: TokenBatch) -> Tensor:
         arguments = self.decoder_arguments(tokens)

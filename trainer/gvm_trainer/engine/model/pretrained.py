@@ -1,5 +1,7 @@
 """Corrects what transformers does to a model when it is loaded, trained and saved."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, cast
 
@@ -72,6 +74,17 @@ def choose_frequencies(model: PreTrainedModel, *, longest: int) -> None:
             frequencies, _ = ROPE_INIT_FUNCTIONS["longrope"](module.config, seq_len=longest)
             for name in ("inv_freq", "original_inv_freq"):
                 module.get_buffer(name).copy_(frequencies)
+
+
+@contextmanager
+def keeping_modes(model: torch.nn.Module) -> Iterator[None]:
+    """Put each module back into its own mode after the block. In updates, only some are in training mode."""
+    modes = [(module, module.training) for module in model.modules()]
+    try:
+        yield
+    finally:
+        for module, mode in modes:
+            module.training = mode
 
 
 def switch_off_dropout(model: PreTrainedModel) -> None:

@@ -102,9 +102,8 @@ class StartingAdapter:
             return any(f".{layer}".endswith(f".{name}") for name in spec.target_modules)
 
         kinds = sorted({name.rpartition(".")[2] for name in self.matrices})
-        has_layers = all(map(is_named, self.matrices)) and {n.rpartition(".")[2] for n in spec.target_modules} == {
-            *kinds
-        }
+        requested_kinds = sorted({name.rpartition(".")[2] for name in spec.target_modules})
+        has_layers = all(map(is_named, self.matrices)) and requested_kinds == kinds
         for field, requested, actual, agrees in (
             ("rank", spec.rank, self.rank, spec.rank in (self.rank, LoraSpec().rank)),
             ("alpha", spec.alpha, self.saved_alpha, spec.alpha in (self.alpha, self.saved_alpha, LoraSpec().alpha)),

@@ -8,7 +8,6 @@ from contextlib import suppress
 from pathlib import Path
 
 import psutil
-import torch.distributed as dist
 from safetensors.torch import save_file
 
 from gvm_runs.directory import flush
@@ -66,8 +65,7 @@ class FileWriter:
             self._error = getattr(error, "errno", None), str(error)
 
     def _gather(self) -> Sums:
-        results = [(self._sums, self._error)] * self._gang.size
-        dist.all_gather_object(results, (self._sums, self._error), group=self._gang.background_group)
+        results = self._gang.all_gather((self._sums, self._error), self._gang.background_group)
         if error := next((error for _, error in results if error), None):
             raise StorageError(*error)
         return {path: sum_ for sums, _ in results for path, sum_ in sums.items()}

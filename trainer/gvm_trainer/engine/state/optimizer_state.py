@@ -20,8 +20,12 @@ from torch import Tensor, nn
 from gvm_api.errors import InvalidInputError
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.engine.sharding import whole_shape
-from gvm_trainer.engine.state.deepspeed_checkpoint import MASTER, MOMENTS, Saved, read_optimizer
 
+STATE = "state"
+"""The folder in a checkpoint."""
+MASTER, MOMENTS = "weight", ("exp_avg", "exp_avg_sq")
+Saved = tuple[str, str, Tensor]
+"""A parameter's name, MASTER or one of the MOMENTS, and the whole tensor."""
 _FILE_BYTES = 2 * 1024**3
 """A rank writes a file when it has collected more than this."""
 
@@ -55,29 +59,24 @@ def write_share(gathered: Iterator[dict[str, Tensor]], directory: Path, write: W
         write(directory / f"{rank:04}-{number:04}.safetensors", share)
 
 
-def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: bool = True) -> None:
+def load_optimizer(
+    engine: Any, directory: Path, *, num_steps: int, is_linked: bool = True, saved: Iterator[Saved] | None = None
+) -> None:
     """Restore master weights, moments after `num_steps` steps, and the weights in the model's type.
 
-    `is_linked` is false for files that were written without `_link_round_robin`.
+    `is_linked` is false for files that were written without `_link_round_robin`. `saved` replaces `read_tensors`.
 
     Raises:
         InvalidInputError: the files do not contain everything, or are those of another model.
     """
     if is_linked:
         _link_round_robin(engine)
-    _restore(engine, read_tensors(directory), directory, num_steps=num_steps)
+    _restore(engine, saved or read_tensors(directory), directory, num_steps=num_steps)
     if not is_linked and _link_round_robin(engine):
         # The same wrong links put the partitions back as they were, but not the model's own weights.
         _create_moments(engine, num_steps=None)
         for _, parameter in _trained_parameters(engine.module):
             _set_weight(parameter, _gather_tensor(engine, parameter, MASTER), place=0)
-
-
-def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -> None:
-    """As `load_optimizer`, from a checkpoint in DeepSpeed's own format."""
-    shapes = {name: whole_shape(parameter) for name, parameter in _trained_parameters(engine.module)}
-    _link_round_robin(engine)
-    _restore(engine, read_optimizer(checkpoint, shapes), checkpoint, num_steps=num_steps)
 
 
 def reset_moments(engine: Any) -> None:

@@ -8,8 +8,7 @@ import torch
 from deepspeed import zero
 from torch import Tensor, nn
 
-from gvm_trainer.engine.state.deepspeed_checkpoint import MASTER
-from gvm_trainer.engine.state.optimizer_state import Write, read_tensors, write_share
+from gvm_trainer.engine.state.optimizer_state import MASTER, STATE, Write, read_tensors, write_share
 
 _FOLDER = "reference"
 
@@ -41,10 +40,10 @@ class TunedReference:
         (state / _FOLDER).mkdir(exist_ok=True)
         write_share(each_weight(), state / _FOLDER, write)
 
-    def load(self, state: Path) -> None:
+    def load(self, checkpoint: Path) -> None:
         """Read what `save` wrote. A state without that has to be the result of `sft`, whose own weights are taken."""
         self._release()
-        for name, kind, value in read_tensors(state / _FOLDER if has_reference(state) else state):
+        for name, kind, value in read_tensors(checkpoint / STATE / (_FOLDER if has_reference(checkpoint) else "")):
             if kind == MASTER and name in self._weights:
                 self._set(name, value)
 
@@ -59,9 +58,9 @@ class TunedReference:
             sharding.empty_partition_cache()
 
 
-def has_reference(state: Path) -> bool:
-    """Whether the state of a checkpoint has the reference, which it lacks while `klCoefficient` is 0."""
-    return (state / _FOLDER).is_dir()
+def has_reference(checkpoint: Path) -> bool:
+    """Whether a checkpoint has the reference, which it lacks while `klCoefficient` is 0."""
+    return (checkpoint / STATE / _FOLDER).is_dir()
 
 
 def share_frozen_weights(policy: nn.Module, copy: nn.Module) -> None:

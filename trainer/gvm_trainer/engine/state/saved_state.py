@@ -9,17 +9,14 @@ from typing import Any
 import torch
 
 from gvm_api.errors import InvalidInputError
-from gvm_api.migrations import first_release
 from gvm_runs.disk.checksums import Sums
 from gvm_runs.disk.storage import writing
+from gvm_trainer.checkpoints.migrations.deepspeed_checkpoint import load_deepspeed_state
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.state.deepspeed_checkpoint import read_ranks
 from gvm_trainer.engine.state.file_writer import FileWriter, spare_bytes
-from gvm_trainer.engine.state.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
+from gvm_trainer.engine.state.optimizer_state import STATE, load_optimizer, save_optimizer
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
-from gvm_trainer.engine.state.reference import TunedReference, has_reference
-
-_STATE = "state"
+from gvm_trainer.engine.state.reference import TunedReference
 
 
 def save_state(
@@ -29,7 +26,7 @@ def save_state(
 
     `load_state` accepts any number of ranks and any ZeRO stage. Returns the result of `FileWriter.finish`.
     """
-    state, writer = directory / _STATE, FileWriter(gang, directory, room=spare_bytes())
+    state, writer = directory / STATE, FileWriter(gang, directory, room=spare_bytes())
     # Every rank writes its share. The caller commits the checkpoint, and reports the leader's errors.
     with nullcontext() if gang.is_leader else writing(directory):
         state.mkdir(parents=True, exist_ok=True)
@@ -42,25 +39,15 @@ def save_state(
     return writer.finish()
 
 
-def has_saved_reference(directory: Path) -> bool:
-    """Whether `save_state` was given a reference."""
-    return has_reference(directory / _STATE)
-
-
-def load_reference(reference: TunedReference, directory: Path) -> None:
-    """See `TunedReference.load`."""
-    reference.load(directory / _STATE)
-
-
 def load_state(engine: Any, gang: Gang, directory: Path) -> int:
     """Restore what `save_state` wrote, and return the number of updates. Additional ranks keep their random states.
 
     Raises:
         InvalidInputError: the directory does not contain such a state.
     """
-    if (directory / first_release.RANKS).exists():
-        return _load_first_release(engine, gang, directory)
-    state = directory / _STATE
+    if (migrated := load_deepspeed_state(engine, gang, directory)) is not None:
+        return migrated
+    state = directory / STATE
     rank_file = state / _rank_file(gang.rank)
     try:
         # weights_only: whoever wrote the file cannot make this process run code.
@@ -76,15 +63,6 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
     load_optimizer(engine, state, num_steps=num_updates, is_linked=rank_state.get("is_linked", False))
     if rank_file.exists():
         set_random_states(rank_state["random"], gang.device)
-    return num_updates
-
-
-def _load_first_release(engine: Any, gang: Gang, directory: Path) -> int:
-    ranks = read_ranks(directory)
-    num_updates: int = ranks[0]["num_updates"]
-    load_deepspeed_optimizer(engine, directory, num_steps=num_updates)
-    if gang.rank < len(ranks):
-        set_random_states(ranks[gang.rank]["random"], gang.device)
     return num_updates
 
 

@@ -110,8 +110,8 @@ class ReplayBuffer:
     def load(self, directory: Path, *, reward: str = "", may_begin: bool = True) -> None:
         """Restore what `save` wrote. Without a file, or if the reward function was edited since, the buffer is empty.
 
-        A run without a file has not replayed so far. Replay then stays off unless `may_begin`: the default may have
-        changed with a release, but a run keeps what it started with.
+        A run without a file has not replayed so far. Replay then stays off unless `may_begin`, because a run keeps the
+        default with which it started.
 
         Raises:
             ValueError: the file is damaged.
@@ -153,7 +153,7 @@ class ReplayBuffer:
             Prompt(id=prompt_id, text=text, token_ids=tuple(tokens.tolist()), answer=answer)
             for (prompt_id, text, answer), tokens in zip(json.loads(texts), prompt_tokens, strict=True)
         ]
-        # Format 1 has wider numbers with the same values, and no mask.
+        # A file may have wider numbers with the same values, and no mask.
         tokens, logprobs = content["tokens"].astype(np.int32), content["logprobs"].astype(np.float32)
         loss_mask = content.get("loss_mask", np.ones(len(tokens), np.bool_))
         num_starts = content.get("num_starts", np.zeros_like(content["lengths"]))

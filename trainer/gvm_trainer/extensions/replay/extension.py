@@ -12,12 +12,12 @@ import numpy as np
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision, Replayed
 from gvm_api.spec import JobSpec
-from gvm_tasks.datatypes.samples import Group, SampledBatch, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Rollout, SampledBatch, TrainingSample
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer
 from gvm_trainer.extensions.replay.size import replay_size
 from gvm_trainer.losses.prefixes import computed_lengths, expected_shared
-from gvm_trainer.method.estimator.advantages.alone import RawReward
+from gvm_trainer.method.estimator.advantages.base import RawReward
 from gvm_trainer.method.estimator.weighting import Estimator, StoredResponse, training_samples
 from gvm_trainer.method.extension import Extension
 from gvm_trainer.method.prompt_work import PromptWork
@@ -46,6 +46,7 @@ class Replay(Extension):
         algorithm = self.spec.algorithm
         self.buffer = ReplayBuffer(max_age=algorithm.replay.max_age, masks_truncated=algorithm.mask_truncated)
         self._has_default_size = algorithm.replay.responses_per_iteration is None
+        self.parts = [self]
 
     def replayed(self, batch: SampledBatch, mini_batches: Sequence[Sequence[Group]]) -> Sequence[StoredResponse]:
         """See `Extension.replayed`. A repeated iteration draws the same responses."""
@@ -120,15 +121,9 @@ def to_replay(groups: Sequence[Group], estimator: Estimator) -> Sequence[Group]:
     rewards: dict[str, list[float]] = defaultdict(list)
     for group in groups:
         rewards[group.prompt.source] += [r.reward for r in group.rollouts if r.is_accepted and r.reward is not None]
-    medians = {
-        source: statistics.median_high(accepted_rewards)
-        for source, accepted_rewards in rewards.items()
-        if accepted_rewards
-    }
-    return [
-        replace(
-            g, rollouts=tuple(r for r in g.rollouts if r.reward is not None and r.reward >= medians[g.prompt.source])
-        )
-        for g in groups
-        if g.num_accepted
-    ]
+    medians = {source: statistics.median_high(accepted) for source, accepted in rewards.items() if accepted}
+
+    def better_half(group: Group) -> tuple[Rollout, ...]:
+        return tuple(r for r in group.rollouts if r.reward is not None and r.reward >= medians[group.prompt.source])
+
+    return [replace(group, rollouts=better_half(group)) for group in groups if group.num_accepted]

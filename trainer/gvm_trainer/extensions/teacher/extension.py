@@ -3,7 +3,6 @@
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 
@@ -30,7 +29,7 @@ class Distillation(Extension):
         assert spec.algorithm.teacher is not None
         self._engine, self._server, self._warn = engine, server, warn
         self._size_ratio = _size_ratio(spec.algorithm.teacher, engine)
-        self._record = spec.teacher_model and ModelRecord.of(spec.teacher_model, OF_TEACHER)
+        self.parts = [ModelRecord.of(spec.teacher_model, OF_TEACHER)] if spec.teacher_model else []
 
     async def start(self) -> None:
         """See `Extension.start`."""
@@ -63,16 +62,6 @@ class Distillation(Extension):
             num_with_gradient=num_with_gradient(updates, needs_advantage=False),
             work=trained.work.model_copy(update=work),
         )
-
-    def save(self, directory: Path) -> None:
-        """See `ModelRecord.save`."""
-        if self._record:
-            self._record.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `ModelRecord.load`."""
-        if self._record:
-            self._record.load(directory)
 
 
 def _size_ratio(teacher: TeacherSpec, engine: Engine) -> float:

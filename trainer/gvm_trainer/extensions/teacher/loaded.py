@@ -44,9 +44,8 @@ class Teacher:
             logits = nn.functional.linear(parts[part], *self.head).to(log_probs.dtype)
             teacher_log_probs = self.module.transform.capped(logits).log_softmax(dim=-1)
             if teacher_log_probs.shape != log_probs.shape:
-                teacher_log_probs = teacher_log_probs[
-                    :, torch.arange(log_probs.shape[1], device=teacher_log_probs.device).clamp(max=last_token)
-                ]
+                columns = torch.arange(log_probs.shape[1], device=teacher_log_probs.device).clamp(max=last_token)
+                teacher_log_probs = teacher_log_probs[:, columns]
             return divergence(log_probs, teacher_log_probs, clip=self.clip)
 
         return of_part
@@ -60,7 +59,7 @@ class TeacherHook(ForwardHook):
         assert spec.algorithm.teacher is not None
         assert spec.teacher_model is not None
         with blaming_the_teacher():
-            module = engine.load_frozen(spec.teacher_model)
+            module = engine.loader.frozen(spec.teacher_model)
         head: tuple[Tensor, ...] = tuple(module.head.parameters())
         if spec.learner.zero_stage == 3:
             with engine.gathered(head):

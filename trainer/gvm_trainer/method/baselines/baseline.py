@@ -11,24 +11,23 @@ accepted one 1. The reward that `reward_levels` expects of a response is then a 
 
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
-from safetensors import SafetensorError
-from safetensors.numpy import load_file, save_file
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_api.selection import standardising_factor
 from gvm_tasks.datatypes.samples import Group, Rollout, TrainingKey, TrainingSample
-from gvm_trainer.method.baselines.response_costs import response_costs
+from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 from gvm_trainer.method.baselines.reward_levels import Levels, RewardLevels, low_and_span
-from gvm_trainer.method.baselines.thinning import Floats, expected_norm, kept_chances, noise_price
+from gvm_trainer.method.baselines.thinning import expected_norm, kept_chances, noise_price, response_costs
 from gvm_trainer.method.baselines.weighted import UNFITTED, Responses, WeightedFit, fit_weighted
-from gvm_trainer.method.estimator.advantages.alone import RawReward
+from gvm_trainer.method.estimator.advantages.base import RawReward
+from gvm_trainer.method.migrations import upgraded_baseline
 
 Updates = Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
 """The samples of each update of an iteration, and its `UpdateStats.for_baseline`."""
@@ -57,33 +56,27 @@ class _Prepared(NamedTuple):
     factor: float = 1.0
 
 
+@dataclass(kw_only=True, eq=False)
 class Baseline:
-    """The baseline with what it has learned. For each iteration, call `prepare`, train, and call `learn`.
+    """The baseline with what it has learned. For each iteration, call `prepare`, train, and call `learn`."""
 
-    Args:
-        standardises: whether advantages are divided by the expected standard deviation, as for GRPO.
-        equalises_sources: whether the rewards of all sources are given the same span, as they are in GRPO's groups.
-        uses_others: false if a response can change the rewards of its prompt's other responses.
-        prices: if given, responses are only trained on as far as this pays, see `thinning`.
-        seed: seed for choosing which responses are trained on.
-    """
+    standardises: bool = False
+    """Whether advantages are divided by the expected standard deviation, as for GRPO."""
+    equalises_sources: bool = False
+    """Whether the rewards of all sources are given the same span, as they are in GRPO's groups."""
+    uses_others: bool = True
+    """False if a response can change the rewards of its prompt's other responses."""
+    prices: Prices | None = None
+    """If given, responses are only trained on as far as this pays, see `thinning`."""
+    seed: int = 0
 
-    def __init__(
-        self,
-        *,
-        standardises: bool = False,
-        equalises_sources: bool = False,
-        uses_others: bool = True,
-        prices: Prices | None = None,
-        seed: int = 0,
-    ) -> None:
-        self._standardises, self._equalises_sources, self._uses_others = standardises, equalises_sources, uses_others
-        self._prices, self._seed = prices, seed
+    def __post_init__(self) -> None:
         self.levels = RewardLevels()
         self._prepared: dict[TrainingKey, _Prepared] = {}
         self._rejected_share = 1.0
+        self.fit: WeightedFit | None = None
+        self._kept: Responses | None = None
         self._sizes: list[int] = []
-        self._forget()
 
     @property
     def decision(self) -> Decision:
@@ -103,9 +96,9 @@ class Baseline:
         responses = [
             each for pair in zip(sampled, self.levels.of(sampled), strict=True) for each in self._expect(*pair)
         ]
-        if self._prices is not None and responses:
+        if self.prices is not None and responses:
             keys = {response.rollout.key for response in responses}
-            responses = self._thinned(responses, *response_costs(sampled, keys, self._prices))
+            responses = self._thinned(responses, *response_costs(sampled, keys, self.prices))
         self._prepared = {response.rollout.key: response for response in responses}
 
     def factor(self, rollout: Rollout) -> float:
@@ -122,45 +115,8 @@ class Baseline:
         """Fit the next iteration's baseline."""
         self.levels.observe(groups)
         new, self._prepared = self._responses(updates), {}
-        if new is not None:
-            self._keep(new)
-
-    def save(self, directory: Path) -> None:
-        """Write what has been learned into `directory`, if there is anything."""
-        self.levels.save(directory)
-        arrays = {} if self._kept is None else self._kept._asdict() | {"sizes": np.array(self._sizes)}
-        if arrays or self._rejected_share != 1.0:
-            save_file(arrays | {"rejected_share": np.array([self._rejected_share])}, directory / _FILE)
-
-    def load(self, directory: Path) -> None:
-        """Restore what `save` wrote. Without a file, nothing has been learned.
-
-        Raises:
-            ValueError: a file is damaged.
-        """
-        self._forget()
-        self.levels.load(directory)
-        file = directory / _FILE
-        if not file.exists():
+        if new is None:
             return
-        try:
-            arrays = load_file(file)
-            if "rejected_share" in arrays:
-                self._rejected_share = float(arrays["rejected_share"][0])
-            else:  # formats up to 10 have the rewards on their own scale
-                arrays["rewards"] = _on_common_scale(arrays["rewards"], arrays["is_accepted"])
-            if "sizes" in arrays:
-                self._sizes = arrays["sizes"].tolist()
-                self._refit(Responses(*(arrays[name] for name in Responses._fields)))
-        except (OSError, KeyError, ValueError, SafetensorError) as error:
-            raise ValueError(f"{file} is damaged: {error}") from error
-
-    def _forget(self) -> None:
-        self.fit: WeightedFit | None = None
-        self._kept: Responses | None = None
-        self._sizes = []
-
-    def _keep(self, new: Responses) -> None:
         self._sizes = [*self._sizes, len(new.rewards)][-NUM_ITERATIONS:]
         size = min(max(sum(self._sizes), FEWEST_RESPONSES), MOST_RESPONSES)
         parts = [new] if self._kept is None else [self._kept, new]
@@ -169,12 +125,32 @@ class Baseline:
     def _refit(self, kept: Responses) -> None:
         self._kept, self.fit = kept, fit_weighted(kept)
 
+    def save(self, directory: Path) -> None:
+        """Write what has been learned into `directory`, if there is anything."""
+        self.levels.save(directory)
+        arrays = {} if self._kept is None else self._kept._asdict() | {"sizes": np.array(self._sizes)}
+        if arrays or self._rejected_share != 1.0:
+            save_arrays(directory / _FILE, **arrays, rejected_share=np.array([self._rejected_share]))
+
+    def load(self, directory: Path) -> None:
+        """Restore what `save` wrote. Without a file, nothing has been learned. Raises like `load_arrays`."""
+        self.fit, self._kept, self._sizes = None, None, []
+        self.levels.load(directory)
+        try:
+            if arrays := upgraded_baseline(load_arrays(directory / _FILE), _on_common_scale):
+                self._rejected_share = float(arrays["rejected_share"][0])
+            if "sizes" in arrays:
+                self._sizes = arrays["sizes"].tolist()
+                self._refit(Responses(*(arrays[name] for name in Responses._fields)))
+        except KeyError as error:
+            raise ValueError(f"{directory / _FILE} is damaged: {error}") from error
+
     def _expect(self, group: Group, levels: Levels) -> Iterator[_Prepared]:
         assert 0.0 <= group.accept_rate <= 1.0, "every sampled prompt has an estimate"
-        scale = levels.span * standardising_factor(group.accept_rate) if self._standardises else levels.span
-        if self._equalises_sources:
+        scale = levels.span * standardising_factor(group.accept_rate) if self.standardises else levels.span
+        if self.equalises_sources:
             scale *= self.levels.equalising_factor(group.prompt.source)
-        others = group.rollouts if self._uses_others else ()
+        others = group.rollouts if self.uses_others else ()
         for rollout, reward, divisor in RawReward().grade(group.rollouts):
             rewards = [r.reward for r in others if r is not rollout and r.reward is not None]
             expected = (levels.expected(group.accept_rate, rewards) - levels.low) / levels.span
@@ -187,7 +163,7 @@ class Baseline:
         fitted = (self.fit or UNFITTED).baseline(response.rate)
         return response.rate + response.verdict_weight * (fitted - response.rate)
 
-    def _thinned(self, responses: Sequence[_Prepared], costs: Floats, sampling_cost: float) -> list[_Prepared]:
+    def _thinned(self, responses: Sequence[_Prepared], costs: FloatArray, sampling_cost: float) -> list[_Prepared]:
         rewards, values = np.array([(response.reward, self._baseline_of(response)) for response in responses]).T
         norms = np.array(
             [r.scale * r.share * expected_norm(r.rollout.logprobs[r.rollout.loss_mask]) for r in responses]
@@ -202,7 +178,7 @@ class Baseline:
         ]
 
     def _uniform_draw(self, rollout: Rollout) -> float:
-        identity = repr((self._seed, rollout.policy_version, rollout.key)).encode()
+        identity = repr((self.seed, rollout.policy_version, rollout.key)).encode()
         return int.from_bytes(hashlib.blake2b(identity, digest_size=8).digest(), "big") / 2**64
 
     def _responses(self, updates: Updates) -> Responses | None:
@@ -221,6 +197,6 @@ class Baseline:
         return Responses(np.clip(rewards, *_USUAL_REWARDS), *others)
 
 
-def _on_common_scale(rewards: Floats, is_accepted: NDArray[np.bool_]) -> Floats:
+def _on_common_scale(rewards: FloatArray, is_accepted: NDArray[np.bool_]) -> FloatArray:
     low, span = low_and_span(rewards, is_accepted)
     return np.clip((rewards - low) / span, *_USUAL_REWARDS)

@@ -1,7 +1,6 @@
 """Fits the job's baseline after each iteration. The estimator subtracts it in the next one."""
 
-from dataclasses import dataclass, replace
-from pathlib import Path
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -18,11 +17,11 @@ from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
 
 
-@dataclass
 class BaselineFitting(Extension):
     """Keeps a baseline up to date."""
 
-    baseline: Baseline
+    def __init__(self, baseline: Baseline) -> None:
+        self.baseline, self.parts = baseline, [baseline]
 
     def prepare(self, batch: SampledBatch) -> None:
         """See `Baseline.prepare`."""
@@ -35,14 +34,6 @@ class BaselineFitting(Extension):
         # Thinning prefers surprising responses, so the updates would overstate the entropy.
         updated = trained.updated.model_copy(update={"entropy": _entropy(batch)}) if updates else trained.updated
         return replace(trained, decisions=decisions, updated=updated)
-
-    def save(self, directory: Path) -> None:
-        """See `Part.save`."""
-        self.baseline.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `Part.load`."""
-        self.baseline.load(directory)
 
 
 def _entropy(batch: SampledBatch) -> float | None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from gvm_trainer.method.baselines.thinning import Floats
+from gvm_trainer.allocation.saved_arrays import FloatArray
 
 FIRST_NORM_RATIO = 8.0
 """Squared gradient of a rejected response over that of an accepted one, until it has been measured. It is about 2.5 on
@@ -25,12 +25,12 @@ SmolLM2 and up to 40 on the small examples. Assuming too much costs little, wher
 class Responses(NamedTuple):
     """Judged responses that were trained on, the oldest first."""
 
-    rewards: Floats
+    rewards: FloatArray
     """On the common scale."""
     is_accepted: NDArray[np.bool_]
-    shares: Floats
+    shares: FloatArray
     """The responses' weights. They sum to 1 for a prompt, or to 1 on average if some were dropped at random."""
-    measured: Floats
+    measured: FloatArray
     """‖s‖²"""
 
 

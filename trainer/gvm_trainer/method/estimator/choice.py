@@ -7,8 +7,7 @@ from gvm_trainer.losses.dppo import DPPO
 from gvm_trainer.losses.gspo import GSPO
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.terms import Clip
-from gvm_trainer.method.estimator.advantages.alone import RawReward
-from gvm_trainer.method.estimator.advantages.base import Advantage
+from gvm_trainer.method.estimator.advantages.base import Advantage, RawReward
 from gvm_trainer.method.estimator.advantages.custom import Custom
 from gvm_trainer.method.estimator.algorithms import ALGORITHMS
 from gvm_trainer.method.estimator.weighting import Estimator

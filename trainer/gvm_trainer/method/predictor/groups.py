@@ -20,9 +20,8 @@ from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.method.predictor.correction import Correction, Evidence, log_odds
 from gvm_trainer.method.predictor.feature_store import FeatureStore
-from gvm_trainer.method.predictor.outlines import length_bands, outlines
+from gvm_trainer.method.predictor.features import TokenCounts, length_bands, outlines
 from gvm_trainer.method.predictor.regression import Predictor
-from gvm_trainer.method.predictor.token_counts import TokenCounts
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
 """Lets the model read prompts, and returns their features [m, D]."""

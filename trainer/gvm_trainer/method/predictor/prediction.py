@@ -1,8 +1,7 @@
 """Predicts the results of an iteration's prompts, and lets the model read as many of them as repay their cost."""
 
 from collections.abc import Sequence
-from dataclasses import replace
-from pathlib import Path
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -21,42 +20,37 @@ from gvm_trainer.records.reporter import Reporter
 _NO_RESULTS = Reading(reason="there are no results to predict from yet")
 
 
+@dataclass
 class BudgetedPrediction:
     """Reads as many prompts as the tuner says. `takes_turns`: the learner has no GPUs while the servers sample.
 
     Each iteration calls `predict`, `follow` and `learn`, in this order. Several may be open.
     """
 
-    def __init__(
-        self,
-        predictor: GroupPredictor,
-        tuner: Tuner,
-        collective: Collective,
-        reporter: Reporter,
-        *,
-        takes_turns: bool,
-    ) -> None:
-        self._predictor, self._tuner, self._collective, self._reporter = predictor, tuner, collective, reporter
-        self._takes_turns = takes_turns
-        self._forecasts: dict[int, Forecast] = {}
-        """Those of the open iterations."""
-        self._reading = _NO_RESULTS
-        self._read: list[int] = []
-        """Positions of the prompts that were read before the choice."""
-        self._postponed: list[int] = []
-        """Positions of the trial reads that wait for the end of sampling."""
+    predictor: GroupPredictor
+    tuner: Tuner
+    collective: Collective
+    reporter: Reporter
+    takes_turns: bool
+    _forecasts: dict[int, Forecast] = field(default_factory=dict)
+    """Those of the open iterations."""
+    _reading: Reading = _NO_RESULTS
+    _read: list[int] = field(default_factory=list)
+    """Positions of the prompts that were read before the choice."""
+    _postponed: list[int] = field(default_factory=list)
+    """Positions of the trial reads that wait for the end of sampling."""
 
     def anticipated(self) -> list[Anticipated[Any]]:
         """See `Schedule.anticipated`."""
-        return self._predictor.anticipated()
+        return self.predictor.anticipated()
 
     async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
         """The settings with the predictions."""
-        predictor, reading = self._predictor, _NO_RESULTS
-        with self._reporter.timed("score"):
+        predictor, reading = self.predictor, _NO_RESULTS
+        with self.reporter.timed("score"):
             forecast = predictor.begin(prompts, iteration)
             if forecast.by_tokens is not None:
-                reading = self._tuner.reading(prompts, settings.group_size, forecast.by_tokens, predictor.evidence)
+                reading = self.tuner.reading(prompts, settings.group_size, forecast.by_tokens, predictor.evidence)
             self._read = forecast.unread(range(len(prompts)))[:: reading.stride] if reading.stride else []
             await predictor.read(forecast, self._read, self._hidden_states)
             self._forecasts[iteration], self._reading = forecast, reading
@@ -69,15 +63,15 @@ class BudgetedPrediction:
     async def follow(self, plan: SamplingPlan) -> SamplingPlan:
         """Also read some of the chosen prompts, to find out what hidden states would predict."""
         forecast, reading = self._forecasts[plan.iteration], self._reading
-        with self._reporter.timed("score"):
+        with self.reporter.timed("score"):
             unread = forecast.unread([at for at, size in enumerate(plan.sizes) if size])
-            tried = unread[: self._tuner.num_trial_reads(reading, [forecast.prompts[at] for at in unread])]
+            tried = unread[: self.tuner.num_trial_reads(reading, [forecast.prompts[at] for at in unread])]
             # They choose no prompt, so they can wait until the learner gets the GPUs for its update.
-            if self._takes_turns:
+            if self.takes_turns:
                 self._postponed = tried
             else:
-                await self._predictor.read(forecast, tried, self._hidden_states)
-        measured = self._predictor.statistics(forecast) | {"expected_saving": reading.saving}
+                await self.predictor.read(forecast, tried, self._hidden_states)
+        measured = self.predictor.statistics(forecast) | {"expected_saving": reading.saving}
         read = [forecast.prompts[at] for at in (*self._read, *tried)]
         decisions = {"predictor": Decision(value=len(read), reason=reading.reason, measured=measured)}
         num_tokens = sum(len(prompt.token_ids) for prompt in read)
@@ -87,36 +81,28 @@ class BudgetedPrediction:
     def forget(self, batch: SampledBatch) -> None:
         """Drop what earlier iterations have taught, because their results have turned out to be misleading."""
         for forecast in (self._forecast_of(batch), *self._forecasts.values()):
-            self._predictor.forget(forecast)
+            self.predictor.forget(forecast)
 
     async def learn(self, batch: SampledBatch) -> None:
         """Learn from the results."""
         forecast = self._forecast_of(batch)
         del self._forecasts[batch.iteration]
         if self._postponed:
-            with self._reporter.timed("score"):
-                await self._predictor.read(forecast, self._postponed, self._hidden_states)
+            with self.reporter.timed("score"):
+                await self.predictor.read(forecast, self._postponed, self._hidden_states)
             self._postponed = []
-        with self._reporter.timed("plan", shown_as="main"):
-            self._predictor.learn(forecast, *results_of(batch.groups))
+        with self.reporter.timed("plan", shown_as="main"):
+            self.predictor.learn(forecast, *results_of(batch.groups))
 
     def _forecast_of(self, batch: SampledBatch) -> Forecast:
         if batch.iteration not in self._forecasts:  # it was planned before the run resumed
             prompts = [group.prompt for group in batch.groups]
-            self._forecasts[batch.iteration] = self._predictor.begin(prompts, batch.iteration)
+            self._forecasts[batch.iteration] = self.predictor.begin(prompts, batch.iteration)
         return self._forecasts[batch.iteration]
-
-    def save(self, directory: Path) -> None:
-        """See `Part.save`."""
-        self._predictor.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `Part.load`."""
-        self._predictor.load(directory)
 
     async def _hidden_states(self, prompts: Sequence[Prompt]) -> np.ndarray:
         token_ids = [prompt.token_ids for prompt in prompts]
-        features = await self._collective.call(self._collective.engine.prompt_features, token_ids)
+        features = await self.collective.call(self.collective.engine.prompt_features, token_ids)
         assert features is not None, "the leader gets the result"
         return features
 

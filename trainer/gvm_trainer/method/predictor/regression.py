@@ -15,7 +15,6 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
-from gvm_trainer.method.predictor.logistic import most_likely, sigmoid
 
 logger = logging.getLogger(__name__)
 
@@ -36,6 +35,9 @@ _SMALLEST_SPREAD = 1e-6
 """A feature with less spread relative to its size is treated as constant."""
 
 _NAMES = ("centre", "scale", "mean", "precision")
+_MAX_STEPS, _MAX_HALVINGS = 50, 20
+_CLOSE = 1e-6
+"""Newton's method stops when a step improves the objective by less than this, in nats."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -115,9 +117,12 @@ class Predictor:
         fit = most_likely(learnt.rows(features[is_judged]), n, k, learnt.mean, prior_precision, judged_offsets)
         if fit is None:
             self._start_again("the regression did not converge")
-            return
-        mean, precision = fit
-        self._learnt = replace(learnt, mean=mean, precision=precision)
+        else:
+            self._learnt = replace(learnt, mean=fit[0], precision=fit[1])
+
+    def _start_again(self, why: str) -> None:
+        logger.info("the prediction of acceptance rates starts again, because %s", why)
+        self._learnt = None
 
     def save(self, directory: Path) -> None:
         """Write the state into `directory`, if there is any."""
@@ -137,10 +142,6 @@ class Predictor:
         """A checkpoint may have been fitted to other ones."""
         if self._learnt is not None and self._learnt.centre.size != features.shape[1]:
             self._learnt = None
-
-    def _start_again(self, why: str) -> None:
-        logger.info("the prediction of acceptance rates starts again, because %s", why)
-        self._learnt = None
 
 
 def _initial_state(features: FloatArray, spread_of_odds: float) -> _FittedState:
@@ -168,3 +169,55 @@ def _precision_after_drift(precision: FloatArray) -> FloatArray:
     column = precision[:, 0]
     drifted: FloatArray = precision - _DRIFT**2 * np.outer(column, column) / (1.0 + _DRIFT**2 * column[0])
     return drifted
+
+
+def most_likely(
+    x: FloatArray,
+    n: FloatArray,
+    k: FloatArray,
+    mean: FloatArray,
+    precision: FloatArray,
+    offsets: FloatArray | float = 0.0,
+) -> tuple[FloatArray, FloatArray] | None:
+    """Laplace's approximation of the estimate after k of n samples were accepted.
+
+    None if Newton's method does not converge.
+
+    Args:
+        x: [m, D].
+        n, k: (m,).
+        mean, precision: parameters of the previous estimate, (D,) and (D, D).
+        offsets: known parts of the log odds, (m,).
+    """
+
+    def gain(w: FloatArray) -> float:
+        z, shift = offsets + x @ w, w - mean
+        return float(k @ z - n @ np.logaddexp(0.0, z) - 0.5 * shift @ precision @ shift)
+
+    w, current_gain = mean, gain(mean)
+    for _ in range(_MAX_STEPS):
+        p = sigmoid(offsets + x @ w)
+        gradient = x.T @ (k - n * p) - precision @ (w - mean)
+        curvature = precision + (x * (n * p * (1.0 - p))[:, None]).T @ x
+        try:
+            step = np.linalg.solve(curvature, gradient)
+        except np.linalg.LinAlgError:
+            return None
+        expected_gain = float(gradient @ step)
+        if 0.0 <= expected_gain < _CLOSE:
+            return w, curvature
+        for halvings in range(_MAX_HALVINGS):
+            candidate = w + step * 0.5**halvings
+            candidate_gain = gain(candidate)
+            if candidate_gain >= current_gain + 0.1 * expected_gain * 0.5**halvings:
+                break
+        else:
+            return None
+        w, current_gain = candidate, candidate_gain
+    return None
+
+
+def sigmoid(z: FloatArray) -> FloatArray:
+    """1/(1 + exp(−z)), never exactly 0 or 1."""
+    rates: FloatArray = 1.0 / (1.0 + np.exp(-np.clip(z, -30.0, 30.0)))
+    return rates

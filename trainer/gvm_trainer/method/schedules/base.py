@@ -8,7 +8,6 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -71,12 +70,6 @@ class Schedule(ABC):
     def strata(self, group: Group) -> Strata:
         """See `Estimator.strata`."""
         return single_stratum(group)
-
-    def save(self, directory: Path) -> None:  # noqa: B027 (a schedule need not have a state)
-        """Add to a checkpoint what the schedule has learned."""
-
-    def load(self, directory: Path) -> None:  # noqa: B027 (as above)
-        """Restore what `save` wrote."""
 
     async def _draw(self, groups: list[Group], sizes: Sequence[int], stage: Stage, iteration: int) -> list[Group]:
         if not any(sizes):

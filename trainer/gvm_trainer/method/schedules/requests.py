@@ -7,7 +7,6 @@ from typing import Literal
 from gvm_api import wire
 from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
-from gvm_trainer.method.schedules.budgets import main_budget
 
 
 def chooses_by_spread(spec: JobSpec) -> bool:
@@ -69,18 +68,6 @@ class Requests:
             is_broad=chooses_by_spread(self.spec),
             known_accepted=tuple(map(float, known[0])),
             known_samples=tuple(map(float, known[1])),
-        )
-
-    def plan(self, prompt_ids: Sequence[str], pilot_sizes: Sequence[int]) -> wire.PlanRequest:
-        """Asks for the sizes of the second stage."""
-        return wire.PlanRequest(
-            iteration=self.iteration,
-            key="plan",
-            policy_version=self.policy_version,
-            prompt_ids=tuple(prompt_ids),
-            budget=main_budget(pilot_sizes, self.spec.allocation),
-            pooled_sizes=tuple(pilot_sizes) if self.spec.pilot_reuse == "pooled" else (),
-            gradient_source=self.spec.allocation.grad_norm.source,
         )
 
     def observe(self, stage: Literal["pilot", "main"], outcomes: tuple[wire.PromptOutcome, ...]) -> wire.ObserveRequest:

@@ -14,8 +14,9 @@ from gvm_tasks.environments.base import Environment
 from gvm_tasks.environments.groups import Groups
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.rewards.penalties import with_penalties
-from gvm_trainer.rollouts.client import RolloutClient, SampleStream
+from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
+from gvm_trainer.rollouts.stream import SampleStream
 
 
 async def sample_groups(
@@ -34,7 +35,6 @@ async def sample_groups(
     Args:
         groups: groups of different prompts, with the rollouts of earlier stages.
         sizes: the number of rollouts to draw for each group.
-        stage: the stage to which the new rollouts belong.
         seed: seed of this stage. Each prompt and sample has its own, derived from it, so that a repeated request draws
             the same sample.
         on_progress: called with the fraction of prompts that are finished, 0 to 1.
@@ -48,8 +48,12 @@ async def sample_groups(
 
     async def draw(stream: SampleStream, prompt: Prompt, size: int) -> tuple[Rollout, ...]:
         nonlocal num_done
-        policies = [_Turns(stream, max_tokens) for _ in range(size)]
-        rollouts = await _rollouts(environment, prompt, policies, seed=sample_seed(seed, prompt.id))
+        policies, first = [_Turns(stream, max_tokens) for _ in range(size)], sample_seed(seed, prompt.id)
+        if isinstance(environment, Groups):
+            rollouts = await environment.group(prompt, policies, seed=first)
+        else:
+            each = (environment.rollout(prompt, generate, seed=first + at) for at, generate in enumerate(policies))
+            rollouts = await gather_or_cancel(each)
         num_done += 1
         on_progress(num_done / num)
         return tuple(policies[at].noted_in(rollout, stage, at) for at, rollout in enumerate(rollouts))
@@ -58,16 +62,6 @@ async def sample_groups(
     async with client.stream(sampling) as stream:
         drawn = iter(await gather_or_cancel(draw(stream, group.prompt, size) for group, size in sized if size))
     return with_penalties([group.with_rollouts(next(drawn)) if size else group for group, size in sized])
-
-
-async def _rollouts(
-    environment: Environment, prompt: Prompt, policies: Sequence[_Turns], *, seed: int
-) -> Sequence[Rollout]:
-    if isinstance(environment, Groups):
-        return await environment.group(prompt, policies, seed=seed)
-    return await gather_or_cancel(
-        environment.rollout(prompt, generate, seed=seed + at) for at, generate in enumerate(policies)
-    )
 
 
 @dataclass(slots=True)

@@ -3,7 +3,6 @@
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Any
 
 from gvm_api import wire
@@ -12,7 +11,7 @@ from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, Sampli
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.method.predictor.prediction import BudgetedPrediction
 from gvm_trainer.method.schedules.base import Schedule
-from gvm_trainer.method.schedules.requests import Requests, SamplingSettings, chooses_by_spread
+from gvm_trainer.method.schedules.requests import Requests, SamplingSettings
 from gvm_trainer.method.selection.focus import Focus
 from gvm_trainer.method.selection.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.method.tuning.tuner import Tuner
@@ -58,29 +57,15 @@ class Sequential(Schedule):
             await self.predictor.learn(batch)
         return batch
 
-    def save(self, directory: Path) -> None:
-        """See `Schedule.save`."""
-        if self.predictor is not None:
-            self.predictor.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `Schedule.load`."""
-        if self.predictor is not None:
-            self.predictor.load(directory)
-
     def _with_spreads(self, batch: SampledBatch) -> SampledBatch:
         if self.spread is None:
             return batch
         sampled = {at: group for at, group in enumerate(batch.groups) if group.rollouts}
         spreads = self.spread.measure([_judged(group) for group in sampled.values()])
-        groups, decides = list(batch.groups), chooses_by_spread(self.spec)
-        for at, (num_better, is_useful) in zip(sampled, spreads, strict=True):
-            groups[at] = replace(
-                groups[at],
-                is_useful=is_useful if len(groups[at].rollouts) > 1 else None,
-                num_better=num_better if decides else None,
-            )
-        if decides and self.spread.has_widened and self.predictor is not None:
+        groups = list(batch.groups)
+        for (at, group), (num_better, is_useful) in zip(sampled.items(), spreads, strict=True):
+            groups[at] = replace(group, is_useful=is_useful if len(group.rollouts) > 1 else None, num_better=num_better)
+        if self.spread.has_widened and self.predictor is not None:
             self.predictor.forget(batch)
         return replace(batch, groups=groups)
 

@@ -1,7 +1,6 @@
 """Adds to an iteration's record what random groups would have shown, if its prompts were chosen with known chances."""
 
 from dataclasses import replace
-from pathlib import Path
 
 from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_trainer.method.extension import Extension
@@ -15,6 +14,7 @@ class RandomGroupsEstimate(Extension):
 
     def __init__(self, *, needs_advantage: bool) -> None:
         self._estimates, self._needs_advantage = UniformEstimates(), needs_advantage
+        self.parts = [self._estimates]
 
     async def after_updates(self, batch: SampledBatch, updates: Updates, trained: Trained) -> Trained:
         """See `Extension.after_updates`."""
@@ -29,11 +29,3 @@ class RandomGroupsEstimate(Extension):
             return trained
         figures = self._estimates.estimate(chances, [group.accept_rate for group in batch.groups], chosen)
         return replace(trained, random_groups=figures)
-
-    def save(self, directory: Path) -> None:
-        """See `Part.save`."""
-        self._estimates.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `Part.load`."""
-        self._estimates.load(directory)

@@ -18,6 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
+from gvm_trainer.method.migrations import upgraded_rewards
 
 BoolArray = npt.NDArray[np.bool_]
 
@@ -27,7 +28,7 @@ _REMEMBERED = 4096
 """Samples of earlier iterations that count towards the range: enough to contain a rare success."""
 _ORDINARY = 0.25
 """The smallest share of the rewards that may count as the ordinary ones, and make the others outliers."""
-_FILE, _FILE_OF_FORMAT_9 = "recent-rewards.safetensors", "reward-range.safetensors"
+_FILE = "recent-rewards.safetensors"
 
 
 class JudgedGroup(NamedTuple):
@@ -92,13 +93,7 @@ class RewardSpread:
 
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
-        saved = load_arrays(directory / _FILE)
-        if ends := load_arrays(directory / _FILE_OF_FORMAT_9, "range"):
-            saved = {"rewards": ends["range"], "is_accepted": np.array([False, True])}
-        if "rewards" in saved:  # up to format 10
-            none = np.zeros(len(saved["rewards"]))
-            saved = {"samples": np.column_stack([saved["rewards"], saved["is_accepted"], none, none + _number("")])}
-        self._samples = saved.get("samples", self._samples)
+        self._samples = upgraded_rewards(load_arrays(directory / _FILE), directory).get("samples", self._samples)
 
 
 def _number(source: str) -> int:

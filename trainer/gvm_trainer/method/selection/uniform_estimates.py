@@ -82,7 +82,7 @@ class UniformEstimates:
 
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
-        for name, numbers in load_arrays(directory / _FILE).items():  # format 9 lacks "useful"
+        for name, numbers in load_arrays(directory / _FILE).items():  # it may lack some
             self._means[name].restore(numbers)
 
 

@@ -9,9 +9,8 @@ from numpy.typing import NDArray
 from gvm_api.cost import Prices
 from gvm_api.selection import PREDICTED_POWER, broad_weight
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
+from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.method.prompt_work import PromptWork
-
-FloatArray = NDArray[np.float64]
 
 STRENGTH = 2.0
 """Number of samples that a prediction counts for."""

@@ -18,7 +18,8 @@ from gvm_api.iteration import Decision
 from gvm_api.selection import selected_group_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import GROUP, EstimatorKind
-from gvm_trainer.method.tuning.cost_model import STRENGTH, CostModel, FloatArray
+from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.method.tuning.cost_model import STRENGTH, CostModel
 from gvm_trainer.method.tuning.duplicates import common_share
 
 _SIZES = (2, 4, 8)
@@ -66,7 +67,6 @@ def baseline_group_size(
     size never falls, because responses become alike as a model learns, whatever their task is.
 
     Args:
-        spec: the job, whose maxSamples and size of an update are the limits.
         earlier: the group size so far.
         by_cost: the result of `cheapest_group_size`, if there have been samples.
         p_duplicate: as there. None until enough responses have been accepted.
@@ -84,11 +84,9 @@ def baseline_group_size(
         wanted[GROUP] = "the level of the rewards differs between prompts, so samples are compared within groups"
     per_update = allocation.samples_per_prompt * algorithm.prompts_per_iteration / algorithm.updates_per_iteration
     group_size, most = max(wanted), min(allocation.max_samples, max(int(round(per_update, 6)), 1))
-    reason = (
-        wanted[group_size]
-        if group_size <= most
-        else "maxSamples or the size of an update leaves no room for larger groups"
-    )
+    reason = wanted[group_size]
+    if group_size > most:
+        reason = "maxSamples or the size of an update leaves no room for larger groups"
     if (least := selected_group_size("baseline", allocation.samples_per_prompt, allocation)) > min(group_size, most):
         group_size, most, reason = least, least, "minSamples or samplesPerPrompt asks for groups of this size"
     return Decision(

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.method.predictor.correction import Evidence
-from gvm_trainer.method.tuning.cost_model import CostModel, FloatArray
+from gvm_trainer.method.tuning.cost_model import CostModel
 
 STRIDES = (8, 4, 2, 1)
 """Candidate strides: embed every nth prompt."""

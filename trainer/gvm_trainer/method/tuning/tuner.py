@@ -62,7 +62,8 @@ class Tuner:
         """The most samples that the last iteration drew of a prompt."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
-        per_update = self._num_samples(spec.algorithm.prompts_per_iteration) / spec.algorithm.updates_per_iteration
+        num_samples = spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration
+        per_update = num_samples / spec.algorithm.updates_per_iteration
         self._prompt_tokens = partial(_prompt_tokens, num_drawn=per_update)
         self._considered_tokens = Anticipated(self._prompt_tokens)
 
@@ -147,9 +148,6 @@ class Tuner:
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
         self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # the file may lack the shared tokens
 
-    def _num_samples(self, num_prompts: int) -> float:
-        return self._spec.allocation.samples_per_prompt * num_prompts
-
     def _cost_model(self, rates: FloatArray, prompt_tokens: FloatArray, num_prompts: int) -> CostModel:
         tokens, numbers = self._lengths.T
         mean_length = max(float(tokens.sum() / max(numbers.sum(), 1e-9)), 1.0)
@@ -161,7 +159,7 @@ class Tuner:
             shared_tokens=prompt_tokens[1],
             accepted_tokens=accepted,
             rejected_tokens=rejected,
-            num_samples=self._num_samples(num_prompts),
+            num_samples=self._spec.allocation.samples_per_prompt * num_prompts,
             estimator=self._estimator,
             rejected_share=0.0 if self._baseline is None else self._baseline.rejected_share(),
             prices=self._prices,

@@ -56,7 +56,7 @@ def results(policy, lengths):
     responses = [draw.integers(300, size=length, dtype=np.int32) for length in lengths]
     sequences = [TokenSequence(prompt_token_ids=(1, 2, 3), response_token_ids=response) for response in responses]
     batch = replace(collate_sequences(sequences), prefixes=PrefixTree.of(sequences)).to(device := policy.model.device)
-    sketch = SketchSum(HeadSketch(num_vocab=300, width=32, seed=0).to(device), num_samples=len(lengths))
+    sketch = SketchSum(HeadSketch(num_vocab=300, width=32, seed=0, device=device), num_samples=len(lengths))
     scores = policy(batch, sketch)
     gradients = torch.autograd.grad(scores.logprobs.sum(), [p for p in policy.parameters() if p.requires_grad])
     return scores.logprobs, scores.entropy, sketch.sketches(), torch.cat([g.flatten().float() for g in gradients])

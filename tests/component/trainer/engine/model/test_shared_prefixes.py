@@ -14,9 +14,9 @@ from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
 from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_trainer.engine.forward_checks import carries_state
 from gvm_trainer.engine.model import packed_attention, prefix_check
 from gvm_trainer.engine.model.adapter import add_adapter
-from gvm_trainer.engine.model.packing_check import carries_state
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import model_fault
 from gvm_trainer.engine.model.pretrained import switch_off_dropout

@@ -15,7 +15,7 @@ from safetensors.torch import load_file
 
 from gvm_api.errors import InvalidInputError
 from gvm_trainer.checkpoints.migrations.checksums import damage
-from gvm_trainer.engine.state.deepspeed_checkpoint import read_optimizer, read_ranks
+from gvm_trainer.checkpoints.migrations.deepspeed_checkpoint import read_optimizer, read_ranks
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
 
 STATES = [

@@ -12,7 +12,7 @@ from gvm_tasks.datatypes.samples import Group, TrainingSample
 from gvm_trainer.allocation.saved_arrays import save_arrays
 from gvm_trainer.method.baselines.baseline import MOST_RESPONSES, Baseline
 from gvm_trainer.method.baselines.weighted import Responses
-from gvm_trainer.method.estimator.advantages.alone import RawReward
+from gvm_trainer.method.estimator.advantages.base import RawReward
 from gvm_trainer.method.estimator.weighting import Estimator, training_samples
 
 FIRST = 0.25 / (0.25 + 8 * 0.75)

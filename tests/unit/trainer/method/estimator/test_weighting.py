@@ -8,7 +8,7 @@ from drawn_samples import plain, rollout_of
 
 from gvm_api.spec import AlgorithmName
 from gvm_tasks.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage, TrainingSample
-from gvm_trainer.method.estimator.advantages.alone import RawReward
+from gvm_trainer.method.estimator.advantages.base import RawReward
 from gvm_trainer.method.estimator.algorithms import ALGORITHMS
 from gvm_trainer.method.estimator.weighting import (
     Estimator,

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from gvm_tasks.datatypes.prompt import Prompt
+from gvm_trainer.method.predictor.features import TokenCounts
 from gvm_trainer.method.predictor.groups import GroupPredictor
-from gvm_trainer.method.predictor.token_counts import TokenCounts
 
 TEMPLATE, TOPIC = (90_000, 90_001, 90_001), 70_000
 

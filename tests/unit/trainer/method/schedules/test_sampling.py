@@ -15,8 +15,9 @@ from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Group, Rollout, Stage
 from gvm_tasks.rewards import Verdict
 from gvm_trainer.method.schedules.sampling import sample_groups, sample_seed
-from gvm_trainer.rollouts.client import RolloutClient, RolloutError
+from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
+from gvm_trainer.rollouts.servers import RolloutError
 
 GROUPS = [Group(prompt=named(name, answer=f"answer {name}")) for name in "abc"]
 ACCEPTED, REJECTED = Verdict(reward=1.0, outcome="accepted"), Verdict(reward=0.0, outcome="rejected")

@@ -278,10 +278,10 @@ def test_a_resumed_run_asks_for_the_same_rules(tmp_path: Path) -> None:
         iterate(through, iteration)
     before, _, _, _ = schedule_of(SEQUENTIAL)
     iterate(before, 5)
-    for part in (before, before.focus, before.tuner):
+    for part in (before.predictor.predictor, before.focus, before.tuner):
         part.save(tmp_path)
     resumed, asked_again, _, _ = schedule_of(SEQUENTIAL)
-    for part in (resumed, resumed.focus, resumed.tuner):
+    for part in (resumed.predictor.predictor, resumed.focus, resumed.tuner):
         part.load(tmp_path)
     iterate(resumed, 6)
     assert asked_again.ruled == asked.ruled[1:]

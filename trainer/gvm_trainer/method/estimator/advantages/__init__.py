@@ -1,1 +1,1 @@
-"""How much each rollout of a prompt counts: one rule per file, with its formula, its source and its objective."""
+"""How much each rollout of a prompt counts. The built-in rules are in `estimator.algorithms`."""

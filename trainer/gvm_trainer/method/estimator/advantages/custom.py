@@ -35,10 +35,7 @@ class Custom(Advantage):
             accepted=[rollout.is_accepted for rollout in judged],
             lengths=[rollout.num_generated for rollout in judged],
         )
-        return [
-            GradedRollout(rollout, advantage, len(judged))
-            for rollout, advantage in zip(judged, advantages, strict=True)
-        ]
+        return [GradedRollout(r, advantage, len(judged)) for r, advantage in zip(judged, advantages, strict=True)]
 
     def _advantages(self, rewards: list[float], *, accepted: list[bool], lengths: list[int]) -> list[float]:
         returned = self._function(rewards=np.array(rewards), accepted=np.array(accepted), lengths=np.array(lengths))

@@ -1,9 +1,10 @@
-"""How the rollouts of the pilot count in the gradient."""
+"""How many samples the pilot takes from the budget, and how its rollouts count in the gradient."""
 
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from typing import Literal, Self
 
-from gvm_api.spec import JobSpec
+from gvm_api.spec import AllocationSpec, JobSpec
 from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.method.estimator.weighting import Strata
 
@@ -52,3 +53,19 @@ def fixed_pilot_weight(pilot_samples: float, mean_main_samples: float) -> float:
             "give numbers of 0 or more, not both 0"
         )
     return pilot_samples / (pilot_samples + mean_main_samples)
+
+
+def pilot_sizes(ids: Sequence[str], known: Container[str], spec: AllocationSpec) -> list[int]:
+    """Number of pilot samples for each prompt. Known prompts have their own setting."""
+    if spec.parity == "reference":
+        return [spec.pilot_samples] * len(ids)
+    return [spec.revisit_pilot_samples if prompt_id in known else spec.pilot_samples for prompt_id in ids]
+
+
+def main_budget(pilot_sizes: Sequence[int], spec: AllocationSpec) -> int:
+    """Number of second-stage samples: the budget without the pilot.
+
+    With `parity: reference` it is the whole budget, as in the paper's code.
+    """
+    total = round(spec.samples_per_prompt) * len(pilot_sizes)
+    return total if spec.parity == "reference" else total - sum(pilot_sizes)

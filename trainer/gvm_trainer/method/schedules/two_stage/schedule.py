@@ -12,10 +12,8 @@ from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, Sampli
 from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.method.estimator.weighting import Strata
 from gvm_trainer.method.schedules.base import Schedule
-from gvm_trainer.method.schedules.budgets import pilot_sizes
-from gvm_trainer.method.schedules.requests import Requests
 from gvm_trainer.method.schedules.two_stage.meter import predicted_variances, realised_variances, variance_coefficients
-from gvm_trainer.method.schedules.two_stage.pilot import Pilot
+from gvm_trainer.method.schedules.two_stage.pilot import Pilot, main_budget, pilot_sizes
 
 
 class TwoStage(Schedule):
@@ -36,7 +34,16 @@ class TwoStage(Schedule):
                 groups, _ = await score_rollouts(self.collective, groups, accepted, with_norms=True)
         with self.reporter.timed("plan"):
             await self._report(groups, "pilot", iteration, policy_version)
-            request = Requests(self.spec, iteration, policy_version).plan(ids, [g.size("pilot") for g in groups])
+            drawn = tuple(group.size("pilot") for group in groups)
+            request = wire.PlanRequest(
+                iteration=iteration,
+                key="plan",
+                policy_version=policy_version,
+                prompt_ids=tuple(ids),
+                budget=main_budget(drawn, self.spec.allocation),
+                pooled_sizes=drawn if self.spec.pilot_reuse == "pooled" else (),
+                gradient_source=self.spec.allocation.grad_norm.source,
+            )
             plan = await self.allocator.plan(request)
             groups = groups_with_plan(groups, plan)
             figures = PlanFigures(

@@ -1,5 +1,6 @@
-"""Features of prompts that say which tokens they contain."""
+"""Features of prompts that need no pass through the model: their lengths, their sources and their tokens."""
 
+import math
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -17,6 +18,26 @@ _FEWEST_PROMPTS = 2
 """A token that fewer of the first prompts contain is too rare to learn from."""
 _NONE: Tokens = np.empty(0, np.int64)
 _FILE = "predictor-vocabulary.safetensors"
+_LENGTH_BANDS = 5
+
+
+def outlines(prompts: Sequence[Prompt], sources: Sequence[str]) -> FloatArray:
+    """The logarithm of each prompt's length, and for each of a mixture's sources whether it is from it; [m, 1 + S]."""
+    return np.array([[math.log1p(len(p.token_ids)), *(p.source == name for name in sources)] for p in prompts])
+
+
+def length_bands(prompts: Sequence[Prompt]) -> FloatArray:
+    """How far each prompt belongs to each of five bands, from the shortest to the longest of these prompts; [m, 5].
+
+    With the length alone, a regression can only find that longer is harder or easier. With the bands it can also find
+    that the shortest prompts are solved, the longest hopeless, and all those in between worth sampling.
+    """
+    lengths = np.array([len(prompt.token_ids) for prompt in prompts])
+    ordered = np.sort(lengths)
+    quantiles = (ordered.searchsorted(lengths, "left") + ordered.searchsorted(lengths, "right")) / (2 * lengths.size)
+    distances = np.abs(quantiles[:, None] * (_LENGTH_BANDS - 1) - np.arange(_LENGTH_BANDS))
+    memberships: FloatArray = np.maximum(1.0 - distances, 0.0)
+    return memberships
 
 
 class TokenCounts:
@@ -53,10 +74,7 @@ class TokenCounts:
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. A run without the file has counted in buckets."""
         arrays = load_arrays(directory / _FILE, "selected", "is_known")
-        if not arrays:
-            self._selected = _NONE
-        else:
-            self._selected = arrays["selected"] if arrays["is_known"].item() else None
+        self._selected = arrays.get("selected", _NONE) if arrays.get("is_known", True) else None
 
 
 def _counts(tokens: Tokens, selected: Tokens) -> npt.NDArray[np.intp]:

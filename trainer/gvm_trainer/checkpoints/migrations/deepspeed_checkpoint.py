@@ -17,10 +17,22 @@ from torch import Tensor
 
 from gvm_api.errors import InvalidInputError
 from gvm_api.migrations import first_release
+from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.sharding import whole_shape
+from gvm_trainer.engine.state.optimizer_state import MASTER, MOMENTS, Saved, load_optimizer
+from gvm_trainer.engine.state.random_states import set_random_states
 
-MASTER, MOMENTS = "weight", ("exp_avg", "exp_avg_sq")
-Saved = tuple[str, str, Tensor]
-"""A parameter's name, MASTER or one of the MOMENTS, and the whole tensor."""
+
+def load_deepspeed_state(engine: Any, gang: Gang, directory: Path) -> int | None:
+    """`saved_state.load_state` for such a checkpoint. None if it is another kind."""
+    if not (directory / first_release.RANKS).exists():
+        return None
+    ranks = read_ranks(directory)
+    shapes = {name: whole_shape(weight) for name, weight in engine.module.named_parameters() if weight.requires_grad}
+    load_optimizer(engine, directory, num_steps=ranks[0]["num_updates"], saved=read_optimizer(directory, shapes))
+    if gang.rank < len(ranks):
+        set_random_states(ranks[gang.rank]["random"], gang.device)
+    return int(ranks[0]["num_updates"])
 
 
 def read_ranks(directory: Path) -> list[dict[str, Any]]:
@@ -34,15 +46,7 @@ def read_ranks(directory: Path) -> list[dict[str, Any]]:
 
 
 def read_optimizer(directory: Path, shapes: Mapping[str, Sequence[int]]) -> Iterator[Saved]:
-    """Master weights and Adam's moments.
-
-    Args:
-        directory: the checkpoint.
-        shapes: the trained parameters, in the model's order.
-
-    Raises:
-        InvalidInputError: a file cannot be read.
-    """
+    """Master weights and Adam's moments of the parameters with these `shapes`, in order. Raises like `read_ranks`."""
     model = _load(min((directory / "state").glob("*_model_states.pt")))
     if model["optimizer"] is not None:
         yield from _read_unsharded(model, shapes)
