@@ -8,7 +8,7 @@ from fractions import Fraction
 from typing import Any
 
 from gvm_api.spec import JobSpec
-from gvm_tasks.prompts.order import OrderState, PromptOrder
+from gvm_tasks.prompts.order import PromptOrder
 
 
 class MixtureOrder:
@@ -90,7 +90,7 @@ def unused_prompts(saved: Mapping[str, Any]) -> set[int]:
     return {span[at] for state, span in _spans(saved) for at in PromptOrder.from_state(state).unused()}
 
 
-def _spans(saved: Mapping[str, Any]) -> Iterator[tuple[OrderState, range]]:
+def _spans(saved: Mapping[str, Any]) -> Iterator[tuple[Mapping[str, Any], range]]:
     """The state of each source's order, and its indices among those of all sources."""
     start = 0
     for state in saved.get("sources", [saved]):

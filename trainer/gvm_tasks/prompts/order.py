@@ -1,24 +1,17 @@
 """The order in which prompts are drawn: seeded, endless and resumable. It only knows indices."""
 
-from collections.abc import Sequence
-from typing import Self, TypedDict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Self
 
 import numpy as np
 
 from gvm_api.errors import SpecError
 
-
-class OrderState(TypedDict):
-    """A `PromptOrder` as JSON."""
-
-    num_prompts: int
-    seed: int
-    shuffle: bool
-    epoch: int
-    position: int
-    postponed: list[int]
+_STATE = ("num_prompts", "seed", "shuffle", "epoch", "position", "postponed")
 
 
+@dataclass(kw_only=True, eq=False)
 class PromptOrder:
     """Draws indices from 0 to num_prompts − 1. Every epoch contains each of them once.
 
@@ -33,21 +26,26 @@ class PromptOrder:
         order.draw(3), order.draw(3), order.draw(3)  # [0, 1, 2], [3, 4, 0], [1, 2, 3]
     """
 
-    def __init__(self, *, num_prompts: int, seed: int, shuffle: bool = True, removed: Sequence[int] = ()) -> None:
-        if num_prompts < 1:
-            raise ValueError(f"num_prompts {num_prompts}: an order needs at least one prompt")
-        self._num_prompts = num_prompts
-        self._seed = seed
-        self._removed = np.array(removed, np.int64)
-        self._shuffle = shuffle
-        self._begin(epoch=0, postponed=[])
+    num_prompts: int
+    seed: int
+    shuffle: bool = True
+    removed: Sequence[int] = ()
+    epoch: int = 0
+    position: int = 0
+    postponed: Sequence[int] = ()
+    """The indices that are moved to the end of this epoch."""
+
+    def __post_init__(self) -> None:
+        if self.num_prompts < 1:
+            raise ValueError(f"num_prompts {self.num_prompts}: an order needs at least one prompt")
+        self._order = self._order_of_epoch()
 
     def __len__(self) -> int:
-        return self._num_prompts - len(self._removed)
+        return self.num_prompts - len(self.removed)
 
     def unused(self) -> list[int]:
         """The indices whose turn has never come, as they are counted with the removed ones."""
-        return [] if self._epoch else self._order[self._position :].tolist()
+        return [] if self.epoch else self._order[self.position :].tolist()
 
     def draw(self, num: int) -> list[int]:
         """The next `num` indices, all different.
@@ -63,46 +61,32 @@ class PromptOrder:
             )
         drawn = self._take(num)
         if len(drawn) < num:
-            self._begin(epoch=self._epoch + 1, postponed=drawn)
+            self.epoch, self.position, self.postponed = self.epoch + 1, 0, tuple(drawn)
+            self._order = self._order_of_epoch()
             drawn += self._take(num - len(drawn))
-        indices: list[int] = (drawn - np.searchsorted(self._removed, drawn)).tolist()
+        indices: list[int] = (drawn - np.searchsorted(self.removed, drawn)).tolist()
         return indices
 
     def _take(self, num: int) -> list[int]:
         """Up to `num` indices from the rest of this epoch."""
-        ahead = self._order[self._position : self._position + num + len(self._removed)]
-        places = np.flatnonzero(~np.isin(ahead, self._removed))[:num]
-        self._position += int(places[-1]) + 1 if len(places) else 0
+        ahead = self._order[self.position : self.position + num + len(self.removed)]
+        places = np.flatnonzero(~np.isin(ahead, self.removed))[:num]
+        self.position += int(places[-1]) + 1 if len(places) else 0
         taken: list[int] = ahead[places].tolist()
         return taken
 
-    def state(self) -> OrderState:
-        """The state from which `from_state` continues with the next index."""
-        return {
-            "num_prompts": self._num_prompts,
-            "seed": self._seed,
-            "shuffle": self._shuffle,
-            "epoch": self._epoch,
-            "position": self._position,
-            "postponed": list(self._postponed),
-        }
+    def state(self) -> dict[str, Any]:
+        """The JSON from which `from_state` continues with the next index."""
+        return {name: getattr(self, name) for name in _STATE} | {"postponed": list(self.postponed)}
 
     @classmethod
-    def from_state(cls, state: OrderState, removed: Sequence[int] = ()) -> Self:
+    def from_state(cls, state: Mapping[str, Any], removed: Sequence[int] = ()) -> Self:
         """Continue from `state`."""
-        order = cls(num_prompts=state["num_prompts"], seed=state["seed"], shuffle=state["shuffle"], removed=removed)
-        order._begin(epoch=state["epoch"], postponed=state["postponed"])
-        order._position = state["position"]
-        return order
+        return cls(**{name: state[name] for name in _STATE}, removed=removed)
 
-    def _begin(self, *, epoch: int, postponed: list[int]) -> None:
-        if self._shuffle:
-            # PCG64 rejects negative seeds, which the spec allows.
-            generator = np.random.Generator(np.random.PCG64((self._seed % 2**64, epoch)))
-            indices = generator.permutation(self._num_prompts)
-        else:
-            indices = np.arange(self._num_prompts)
-        is_last = np.isin(indices, postponed)
-        self._epoch, self._position = epoch, 0
-        self._postponed = list(postponed)
-        self._order = np.concatenate([indices[~is_last], indices[is_last]])
+    def _order_of_epoch(self) -> np.ndarray:
+        # PCG64 rejects negative seeds, which the spec allows.
+        generator = np.random.Generator(np.random.PCG64((self.seed % 2**64, self.epoch)))
+        indices = generator.permutation(self.num_prompts) if self.shuffle else np.arange(self.num_prompts)
+        is_last = np.isin(indices, self.postponed)
+        return np.concatenate([indices[~is_last], indices[is_last]])

@@ -24,9 +24,8 @@ class PackedRows(Sequence[Row]):
         self._packed = bytearray()
         self._blocks: list[tuple[int, int, int]] = []
         """Start and end of each block, and its size when unpacked."""
-        self._firsts: list[int] = []
-        """The first row of each block."""
-        self._length = 0
+        self._firsts = [0]
+        """The first row of each block, and then the number of rows."""
         self._unpacked: tuple[int, list[Row]] = (-1, [])
         names: dict[str, None] = {}
         for block in itertools.batched(rows, _BLOCK_ROWS, strict=False):
@@ -36,23 +35,21 @@ class PackedRows(Sequence[Row]):
         """The columns that any row has."""
 
     def __len__(self) -> int:
-        return self._length
+        return self._firsts[-1]
 
     @overload
     def __getitem__(self, index: int) -> Row: ...
     @overload
     def __getitem__(self, index: slice) -> list[Row]: ...
     def __getitem__(self, index: int | slice) -> Row | list[Row]:
-        if isinstance(index, slice):
-            return [self[at] for at in range(self._length)[index]]
-        if not -self._length <= index < self._length:
-            raise IndexError(index)
-        index %= self._length
-        block = bisect_right(self._firsts, index) - 1
+        place = range(len(self))[index]
+        if isinstance(place, range):
+            return [self[at] for at in place]
+        block = bisect_right(self._firsts, place) - 1
         unpacked = self._unpacked
         if unpacked[0] != block:
             unpacked = self._unpacked = block, self._unpack(block)
-        return unpacked[1][index - self._firsts[block]]
+        return unpacked[1][place - self._firsts[block]]
 
     def __iter__(self) -> Iterator[Row]:
         return itertools.chain.from_iterable(map(self._unpack, range(len(self._blocks))))
@@ -65,8 +62,7 @@ class PackedRows(Sequence[Row]):
             return
         self._packed += _CODEC.compress(pickled, asbytes=True)
         self._blocks.append((start, len(self._packed), len(pickled)))
-        self._firsts.append(self._length)
-        self._length += len(block)
+        self._firsts.append(len(self) + len(block))
 
     def _unpack(self, block: int) -> list[Row]:
         start, end, size = self._blocks[block]
