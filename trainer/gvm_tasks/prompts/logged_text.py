@@ -55,10 +55,8 @@ class TextMatcher:
         for start in range(len(words)):
             for beginning in (words[start : start + 1], words[start : start + 2]):
                 for length in self._lengths.get(hash(beginning), ()):
-                    if (
-                        start + length <= len(words)
-                        and (text_hash := hash(words[start : start + length])) in self._uses
-                    ):
+                    run = words[start : start + length]
+                    if len(run) == length and (text_hash := hash(run)) in self._uses:
                         spans[text_hash] = range(start, start + length)
         problems = [
             problem

@@ -47,11 +47,6 @@ class RolloutLog:
         """Index of each prompt's first visit."""
         return _starts(self.visits["key"])
 
-    @cached_property
-    def prompts(self) -> NDArray[np.int64]:
-        """Index of each visit's prompt."""
-        return np.repeat(np.arange(self.starts.size), np.diff(self.starts, append=self.visits.size))
-
     @property
     def keys(self) -> NDArray[np.uint64]:
         """`key_of` each prompt, ascending."""
@@ -61,7 +56,8 @@ class RolloutLog:
     @property
     def results(self) -> NDArray[np.float64]:
         """Accepted and all samples of each prompt, shape (prompts, 2)."""
-        return np.stack([np.bincount(self.prompts, self.visits[name]) for name in ("accepted", "samples")], axis=1)
+        counts = np.column_stack([self.visits["accepted"], self.visits["samples"]])
+        return np.add.reduceat(counts, self.starts, dtype=np.float64)
 
 
 class Tally:
@@ -76,7 +72,7 @@ class Tally:
         self._latest, self._on_prompt = latest, on_prompt
         self._open: dict[tuple[int, int], list[int]] = {}
         self._parts: list[NDArray[Any]] = []
-        self._size, self._limit = 0, _MERGE_ABOVE
+        self._limit = _MERGE_ABOVE
         self.num_samples = 0
         self.notes: list[str] = []
         self.warnings: list[str] = []
@@ -113,11 +109,9 @@ class Tally:
     def _close(self) -> None:
         self._parts.append(np.array([(*at, *sums) for at, sums in self._open.items()], dtype=VISIT))
         self._open.clear()
-        self._size += self._parts[-1].size
-        if self._size <= self._limit:
-            return
-        visits = self._merge_visits()
-        self._parts, self._size, self._limit = [visits], visits.size, max(_MERGE_ABOVE, visits.size * 5 // 4)
+        if sum(map(len, self._parts)) > self._limit:
+            self._parts = [self._merge_visits()]
+            self._limit = max(_MERGE_ABOVE, len(self._parts[0]) * 5 // 4)
 
     def _merge_visits(self) -> NDArray[Any]:
         rows: NDArray[Any] = np.concatenate(self._parts)

@@ -89,20 +89,16 @@ class LogMatcher:
         return matchers
 
     def _keys_by_text(self, log: RolloutLog) -> Keys:
-        candidates = zip(*(matcher.keys() for matcher in self._by_text), strict=True)
-        keys: Keys = []
+        matches = zip(*(matcher.keys() for matcher in self._by_text), strict=True)
+        found = [next(((at, key) for at, key in enumerate(each) if key is not None), (0, None)) for each in matches]
         rivals: dict[int, dict[int, set[int]]] = {}
         """By key and by completeness of the match, the different problems that claim a logged prompt."""
-        levels: list[int] = []
-        for problem, matches in zip(self._problems(), candidates, strict=True):
-            level, key = next(((at, key) for at, key in enumerate(matches) if key is not None), (0, None))
-            keys.append(key)
-            levels.append(level)
+        for problem, (level, key) in zip(self._problems(), found, strict=True):
             if key is not None:
                 identity = hash((tuple(map(words_of, problem.texts)), str(problem.answer)))
                 rivals.setdefault(key, {}).setdefault(level, set()).add(identity)
-        num_ambiguous = 0
-        for at, (key, level) in enumerate(zip(keys, levels, strict=True)):
+        keys, num_ambiguous = [key for _, key in found], 0
+        for at, (level, key) in enumerate(found):
             if key is not None and (key in log.ambiguous or level > min(rivals[key]) or len(rivals[key][level]) > 1):
                 keys[at] = None
                 num_ambiguous += 1
@@ -162,5 +158,5 @@ def _column_of_other_ids(problems: Problems, logged: set[int]) -> str | None:
 
 
 def _without_system(problem: Problem) -> Sequence[str]:
-    has_system = not isinstance(problem.question, str) and problem.question[0]["role"] in ("system", "developer")
+    has_system = problem.messages and problem.messages[0]["role"] in ("system", "developer")
     return problem.written[1:] if has_system and len(problem.written) > 1 else problem.written

@@ -2,7 +2,7 @@
 
 import itertools
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -46,25 +46,21 @@ def read_log(
     tally, run = Tally(latest=latest, on_prompt=on_prompt), RunDirectory(path)
     is_run = run.plans.is_dir() or bool(run.find_samples())
     files = list(run.find_samples().values()) if is_run else _files(path, tally.warnings)
-    reader, sizes = _Reader(tally, acceptance), [file.stat().st_size if file.exists() else 0 for file in files]
-    total = sum(sizes)
-    for file, before in zip(files, itertools.accumulate(sizes, initial=0), strict=False):
-        reader.read(file, lambda done, before=before: on_progress(before + done, total))  # type: ignore[misc]  # binds
-    on_progress(total, total)
+    kind, responses = _read_files(files, tally, acceptance, on_progress)
     if is_run:
         gvm_run.read_plans(tally, run)
-    if reader.responses is not None:
-        if correction := reader.responses.correction():
+    if responses is not None:
+        if correction := responses.correction():
             corrected, warning = correction
             log = read_log(path, corrected, latest=latest, on_prompt=on_prompt, on_progress=on_progress)
             return replace(log, warnings=(warning, *log.warnings))
         try:
-            reader.responses.finish()
+            responses.finish()
         except ValueError as error:
             raise ValueError(f"{path}: {error}") from error
     if not tally.num_samples:
         raise ValueError(f"{path}: has no results; {'give a run with storage.saveSamples' if is_run else FORMS}")
-    return tally.log(reader.kind or "gvm")
+    return tally.log(kind or "gvm")
 
 
 def _files(path: Path, warnings: list[str]) -> Sequence[Path]:
@@ -92,37 +88,34 @@ def _numeric_sort_key(path: Path) -> list[str]:
     return [part.zfill(20) if part.isdecimal() else part for part in re.split(r"([0-9]+)", path.name)]
 
 
-class _Reader:
-    """Reads files that must all be of the same kind as the first."""
-
-    def __init__(self, tally: Tally, acceptance: LoggedAcceptance) -> None:
-        self._tally, self._acceptance = tally, acceptance
-        self._table: table.TableReader | None = None
-        self.responses: ResponseReader | None = None
-        self.kind: Kind | None = None
-
-    def read(self, path: Path, on_bytes: Callable[[int], None]) -> None:
-        with Records(path, on_bytes) as records:
+def _read_files(
+    files: Sequence[Path], tally: Tally, acceptance: LoggedAcceptance, on_progress: Callable[[int, int], None]
+) -> tuple[Kind | None, ResponseReader | None]:
+    """Add the files to the tally. Returns their kind if they have rows, and the reader of verl's or TRL's."""
+    kind, visits, responses = None, None, None
+    *starts, total = itertools.accumulate((file.stat().st_size if file.exists() else 0 for file in files), initial=0)
+    for file, start in zip(files, starts, strict=True):
+        with Records(file, lambda done: on_progress(start + done, total)) as records:  # noqa: B023  # only called here
             rows = records.rows(lambda names: gvm_run.UNUSED_COLUMNS if gvm_run.COLUMNS.issubset(names) else ())
             if (first := next(rows, None)) is not None:
-                self._read(self._kind_of(first), first, itertools.chain([first], rows), path)
-        self._tally.warnings += [f"{path.name}: {doubt}" for doubt in records.doubts]
+                kind, rows = _kind_of(first, kind), itertools.chain([first], rows)
+                if kind == "gvm":
+                    gvm_run.read_samples(tally, rows)
+                elif kind == "table":
+                    visits = visits or table.TableReader(tally, first)
+                    visits.read(rows)
+                else:
+                    responses = responses or ResponseReader(tally, kind, first, acceptance)
+                    responses.read(rows, file)
+        tally.warnings += [f"{file.name}: {doubt}" for doubt in records.doubts]
+    on_progress(total, total)
+    return kind, responses
 
-    def _kind_of(self, first: Row) -> Kind:
-        kind = next((kind for kind, columns in _KINDS.items() if columns <= first.keys()), None)
-        if kind is None:
-            raise ValueError(f"has the columns {', '.join(first)[:200]}, which are not those of a log; {FORMS}")
-        if self.kind not in (None, kind):
-            raise ValueError(f"is in the format of {kind}, unlike the files before it ({self.kind}); move it away")
-        self.kind = kind
-        return kind
 
-    def _read(self, kind: Kind, first: Row, rows: Iterable[Row], path: Path) -> None:
-        if kind == "gvm":
-            gvm_run.read_samples(self._tally, rows)
-        elif kind == "table":
-            self._table = self._table or table.TableReader(self._tally, first)
-            self._table.read(rows)
-        else:
-            self.responses = self.responses or ResponseReader(self._tally, kind, first, self._acceptance)
-            self.responses.read(rows, path)
+def _kind_of(first: Row, earlier: Kind | None) -> Kind:
+    kind = next((kind for kind, columns in _KINDS.items() if columns <= first.keys()), None)
+    if kind is None:
+        raise ValueError(f"has the columns {', '.join(first)[:200]}, which are not those of a log; {FORMS}")
+    if earlier not in (None, kind):
+        raise ValueError(f"is in the format of {kind}, unlike the files before it ({earlier}); move it away")
+    return kind

@@ -34,12 +34,10 @@ TABLE_COLUMNS = frozenset({"prompt", "samples", "accepted"})
 class Records:
     """The rows of a file, in a `with` block. A ValueError that is raised in it gets the file's name and the line.
 
-    Args:
-        path: the file.
-        on_bytes: gets how many of the file's bytes have been read, from time to time.
+    `on_bytes` gets how many of the file's bytes have been read, from time to time.
     """
 
-    def __init__(self, path: Path, on_bytes: Callable[[int], None] = lambda _: None) -> None:
+    def __init__(self, path: Path, on_bytes: Callable[[int], None]) -> None:
         self.path, self._on_bytes, self._stack = path, on_bytes, ExitStack()
         self._line = self._row = 0
         self._is_row_in_use = False
@@ -47,27 +45,23 @@ class Records:
         self.doubts: list[str] = []
         """Signs that the file is damaged."""
 
-    @property
-    def place(self) -> str:
-        """The position of the current row, such as "line 7". Empty before the first one."""
-        return f"line {self._line}" if self._line else f"row {self._row}" if self._row else ""
-
     def __enter__(self) -> Records:
         return self
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         self._stack.close()
+        place = f"line {self._line}" if self._line else f"row {self._row}" if self._row else ""
         if isinstance(error, FileNotFoundError | PermissionError):
             raise ValueError(f"{self.path}: cannot be read ({error.strerror})") from error
         if isinstance(error, OSError | EOFError | zlib.error | pa.ArrowException):
-            after = f" after {self.place}" if self.place else ""
+            after = f" after {place}" if place else ""
             reason = " ".join(str(error).split())[:200]
             raise ValueError(f"{self.path}: is damaged{after} ({reason}); restore or remove it") from error
         if isinstance(error, ValueError):
-            has_place = not self._is_row_in_use  # the readers name the place of their own errors
-            raise ValueError(f"{self.path}: {'' if has_place else f'{self.place}: '}{error}") from error
+            at = f"{place}: " if self._is_row_in_use else ""  # the readers name the place of their own errors
+            raise ValueError(f"{self.path}: {at}{error}") from error
 
-    def rows(self, skipped: Skipped = lambda _: ()) -> Iterator[Row]:
+    def rows(self, skipped: Skipped) -> Iterator[Row]:
         """Yield each row as a mapping from column name to value."""
         for row in self._read(skipped):
             self._row += 1
