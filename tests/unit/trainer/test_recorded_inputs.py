@@ -8,7 +8,7 @@ from job_cases import job_with
 
 from gvm_api.load import validate_job, with_overrides
 from gvm_operator.children.manifests import job_file
-from gvm_tasks.prompts.evaluation_input import evaluation_input
+from gvm_tasks.prompts.evaluation_sets import evaluation_input
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_trainer.allocation.stored_rates import StoredRates
 

@@ -34,15 +34,12 @@ def check_files(spec: JobSpec, pins: RunPins = NEW_RUN, *, renders: bool = False
 
 def check_problems(problems: JobProblems) -> list[SpecProblem]:
     """`check_files` for data sets that have been read, without a tokenizer."""
-    sets = [*problems.training, *problems.evaluation.values()]
-    counts = [_count(problem_set, problems.spec) for problem_set in sets]
+    counts = []
+    for problem_set in (*problems.training, *problems.evaluation.values()):
+        if not problems.spec.dataset.use_chat_template:
+            problem_set.require_text(problem_set)
+        counts.append(sum(1 for _ in problem_set))
     return [*check_sizes(problems, counts[: len(problems.training)]), *problems.remarks()]
-
-
-def _count(problems: Problems, spec: JobSpec) -> int:
-    if not spec.dataset.use_chat_template:
-        problems.require_text(problems)
-    return sum(1 for _ in problems)
 
 
 def _has_tokenizer(model: ModelSpec) -> bool:

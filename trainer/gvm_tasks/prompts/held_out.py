@@ -76,7 +76,7 @@ class HeldOutQuestions:
                 # Rows that are put together from a few sentences would match each other.
                 is_unique = any(each not in shares for text in asked_texts(problem) for each in _sentences(text))
                 if is_unique and (shorter := _parts(problem, loose)) not in (parts, []):
-                    self._questions.append((question._replace(answer=_answer_text(problem)), shorter))
+                    self._questions.append((question._replace(answer=_spelled(str(problem.answer))), shorter))
         runs = [_runs_of_question(parts) for _, parts in self._questions]
         known, counts = np.unique(np.concatenate([np.empty(0, np.int64), *(h for _, h in runs)]), return_counts=True)
         self._by_anchor: dict[int, dict[int, list[int]]] = defaultdict(dict)
@@ -89,9 +89,8 @@ class HeldOutQuestions:
 
     def in_conversation(self, problem: Problem, later: Sequence[Message] = ()) -> list[HeldOutQuestion]:
         """The questions in any message of a problem, or in the `later` ones."""
-        earlier = () if isinstance(problem.question, str) else problem.question
         asking, responses = asked_texts(problem), list[str]()
-        for message in (*(message for message in earlier if message["role"] != "user"), *later):
+        for message in (*(message for message in problem.messages if message["role"] != "user"), *later):
             if message["role"] in _ASKING_ROLES:
                 asking.append(message["content"])
             else:  # the text, and the reasoning under any name
@@ -134,12 +133,8 @@ def copies_in(training: Problems, questions: HeldOutQuestions) -> Iterator[Probl
 
 def _confirmed(problem: Problem, questions: HeldOutQuestions) -> set[tuple[str, int]]:
     asked = questions.in_conversation(problem)
-    own = _answer_text(problem) if asked else ""
+    own = _spelled(str(problem.answer)) if asked else ""
     return {(each.set_name, each.number) for each in asked if each.answer in own or own in each.answer}
-
-
-def _answer_text(problem: Problem) -> str:
-    return _spelled(str(problem.answer))
 
 
 def asked_texts(problem: Problem) -> list[str]:

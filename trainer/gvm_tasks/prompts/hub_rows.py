@@ -78,14 +78,13 @@ class HubData:
     @property
     def is_text(self) -> bool:
         """Whether its files are JSON or tables that can be read like local ones."""
-        return has_plain_text(self._builder, (file for files in self.files.values() for file in files))
+        return has_plain_text(self._builder, self.split("all").files)
 
     def split(self, name: str) -> Split:
         """The files of a split. As in `datasets`, `all` stands for every split."""
         every = [file for files in self.files.values() for file in files]
-        return Split(
-            files=every if name == "all" else files_of_split(self.files, name), labels=declared_labels(self._builder)
-        )
+        files = every if name == "all" else files_of_split(self.files, name)
+        return Split(files=files, labels=declared_labels(self._builder))
 
     def rows(self) -> Iterator[Row]:
         """The rows as `datasets` parses them, except that the cells of a table stay text."""

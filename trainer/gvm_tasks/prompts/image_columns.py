@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from gvm_api.errors import SpecProblem
 from gvm_api.spec import DataSpec
 from gvm_tasks.prompts.cells import Row, as_question, folded, value_of
 from gvm_tasks.prompts.image_sources import is_inline, is_url, source_in
@@ -37,47 +36,34 @@ def image_columns(rows: Rows, data: DataSpec) -> list[str]:
     return [data.prompt_field, *columns] if any(map(source_in, parts)) else columns
 
 
-def unseen_images(
-    rows: Rows, data: DataSpec, images: RowImages | None, *, field_name: str, text_only: str = ""
-) -> Iterator[SpecProblem]:
-    """A warning if the rows have images that the model would not get, unless `imageField: ""` opts out.
+def unseen_images(rows: Rows, data: DataSpec, images: RowImages | None, text_only: str) -> tuple[str, str] | None:
+    """Reason and fix if the rows have images that the model would not get, unless `imageField: ""` opts out.
 
     `text_only` is the job's section that rules images out, if it has one.
     """
     if data.image_field == "":
-        return
-    without = (
-        text_only and f'{text_only} does not work with images, so remove rows that need them, and set imageField: ""'
-    )
+        return None
     used = images.image_field if images else ""
     candidates = image_columns(rows, data)
-    unseen = [name for name in candidates if folded(name) not in (folded(used), folded(data.prompt_field))]
-    if unseen:
-        fix = f"list them in the column {used!r} too" if used else f"set imageField: {unseen[0]}"
-        yield SpecProblem(
-            f"{field_name}.imageField",
-            f"the model does not see the images in the column {unseen[0]!r} of {rows.source}",
-            without or f"if the questions need them, {fix}",
-        )
+    if unseen := [name for name in candidates if folded(name) not in (folded(used), folded(data.prompt_field))]:
+        reason = f"the model does not see the images in the column {unseen[0]!r} of {rows.source}"
+        change = f"list them in the column {used!r} too" if used else f"set imageField: {unseen[0]}"
+        fix = f"if the questions need them, {change}"
     elif not (used or candidates) and any(PLACEHOLDER in str(value_of(r, data.prompt_field)) for r in _sample(rows)):
-        yield SpecProblem(
-            f"{field_name}.imageField",
-            f"questions of {rows.source} contain {PLACEHOLDER}, but the model gets no image",
-            without or "set imageField to the column with the images",
-        )
+        reason = f"questions of {rows.source} contain {PLACEHOLDER}, but the model gets no image"
+        fix = "set imageField to the column with the images"
+    else:
+        return None
+    if text_only:
+        fix = f'{text_only} does not work with images, so remove rows that need them, and set imageField: ""'
+    return reason, fix
 
 
-def unseen_media(rows: Rows, *, field_name: str) -> Iterator[SpecProblem]:
-    """A warning if a column has videos or sound, which no job can show to the model."""
+def other_media_columns(rows: Rows) -> Iterator[str]:
+    """The columns with videos or sound, which no job can show to the model."""
     for column in (name for name in rows.columns if re.search("(?i)video|audio", name)):
-        if not any(_OTHER_MEDIA.search(str(value_of(row, column))[-2000:]) for row in _sample(rows)):
-            continue
-        yield SpecProblem(
-            f"{field_name}.path",
-            f"the column {column!r} of {rows.source} refers to video or audio, which is not supported, so the model "
-            "would answer without it",
-            "remove such rows, or give frames as images",
-        )
+        if any(_OTHER_MEDIA.search(str(value_of(row, column))[-2000:]) for row in _sample(rows)):
+            yield column
 
 
 def _sample(rows: Rows) -> list[Row]:

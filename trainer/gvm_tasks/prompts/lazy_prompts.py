@@ -2,16 +2,14 @@
 
 import bisect
 import itertools
-import re
 from collections.abc import Container, Iterator, Sequence
-from dataclasses import replace
 from typing import overload
 
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.rendering import PromptRenderer
 
-BATCH = 128
+_BATCH = 128
 """Prompts that are prepared together. Other threads get their turn in between, and a stop is noticed."""
 _MAX_REMEMBERED_TOKENS = 2**21
 """About 100 MB of prompts, which is all of a small data set."""
@@ -19,17 +17,7 @@ _MAX_REMEMBERED_TOKENS = 2**21
 
 def rendered_prompt(prompt: Prompt, problem: Problem, renderer: PromptRenderer) -> Prompt:
     """A problem's prompt with its text and tokens."""
-    return _rendered([prompt], [problem], renderer)[0]
-
-
-def _rendered(prompts: Sequence[Prompt], problems: Sequence[Problem], renderer: PromptRenderer) -> list[Prompt]:
-    texts = list(map(renderer.short_text, problems))
-    token_ids = renderer.prompt_tokens(problems, texts)
-    messages = [renderer.messages(problem) if renderer.is_chat else () for problem in problems]
-    return [
-        replace(prompt, text=renderer.special.unmarked(text), token_ids=tokens, messages=chat)
-        for prompt, text, tokens, chat in zip(prompts, texts, token_ids, messages, strict=True)
-    ]
+    return renderer.rendered([prompt], [problem])[0]
 
 
 class LazyPrompts(Sequence[Prompt]):
@@ -52,48 +40,31 @@ class LazyPrompts(Sequence[Prompt]):
     @overload
     def __getitem__(self, index: slice) -> tuple[Prompt, ...]: ...
     def __getitem__(self, index: int | slice) -> Prompt | tuple[Prompt, ...]:
-        if isinstance(index, slice):
-            return tuple(map(self._prompt, self.numbers[index]))
-        return self._prompt(self.numbers[index])
-
-    def problem_at(self, index: int) -> Problem:
-        """What the prompt at this index is rendered from."""
-        return self._problem(self.numbers[index])
-
-    def candidates_for(self, pattern: re.Pattern[str]) -> Iterator[Prompt]:
-        """The first prompt for each sequence of roles, for the templates' tokens, and those whose rows match."""
-        seen = set()
-        for problem in map(self._problem, self.numbers):
-            roles = () if isinstance(problem.question, str) else tuple(message["role"] for message in problem.question)
-            if roles not in seen or any(map(pattern.search, problem.texts)):
-                seen.add(roles)
-                yield self._prompt(problem.number)
-
-    def _problem(self, number: int) -> Problem:
-        problem = self.problems.at(number)
-        assert problem is not None, "rows without an answer were left out"
-        return problem
+        place = range(len(self))[index]
+        if isinstance(place, range):
+            return tuple(self[position] for position in place)
+        return self.at([place])[0]
 
     def at(self, indices: Sequence[int]) -> list[Prompt]:
         """Several prompts, which are tokenised together."""
-        return self._prompts([self.numbers[index] for index in indices])
-
-    def _prompt(self, number: int) -> Prompt:
-        return self._remembered.get(number) or self._prompts([number])[0]
-
-    def _prompts(self, numbers: Sequence[int]) -> list[Prompt]:
-        known = {number: self._remembered[number] for number in numbers if number in self._remembered}
-        if missing := [number for number in numbers if number not in known]:
-            problems = list(map(self._problem, missing))
+        known = {index: self._remembered[index] for index in indices if index in self._remembered}
+        if missing := [index for index in indices if index not in known]:
+            problems = list(map(self.problem_at, missing))
             bare = [self.problems.prompt(problem, source=self._source) for problem in problems]
-            for number, prompt in zip(missing, _rendered(bare, problems, self.renderer), strict=True):
-                known[number] = prompt
-                self._remember(number, prompt)
-        return [known[number] for number in numbers]
+            for index, prompt in zip(missing, self.renderer.rendered(bare, problems), strict=True):
+                known[index] = prompt
+                self._remember(index, prompt)
+        return [known[index] for index in indices]
 
-    def _remember(self, number: int, prompt: Prompt) -> None:
+    def problem_at(self, index: int) -> Problem:
+        """What the prompt at this index is rendered from."""
+        problem = self.problems.at(self.numbers[index])
+        assert problem is not None, "rows without an answer were left out"
+        return problem
+
+    def _remember(self, index: int, prompt: Prompt) -> None:
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
-            self._remembered[number] = prompt
+            self._remembered[index] = prompt
             image_bytes = sum(len(image.source) for image in prompt.images if isinstance(image.source, bytes))
             self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + image_bytes // 32 + 16
 
@@ -128,6 +99,12 @@ def prompts_at(prompts: Sequence[Prompt], indices: Sequence[int]) -> list[Prompt
         found += part.at(own) if isinstance(part, LazyPrompts) else [part[index] for index in own]
         start += len(part)
     return found
+
+
+def in_batches(prompts: Sequence[Prompt], indices: Sequence[int]) -> Iterator[dict[int, Prompt]]:
+    """The prompts by their indices, a few at a time. They are sorted, because neighbours are unpacked together."""
+    for batch in itertools.batched(sorted(indices), _BATCH, strict=False):
+        yield dict(zip(batch, prompts_at(prompts, batch), strict=True))
 
 
 def prompts_with_ids(prompts: Sequence[Prompt], ids: Container[str]) -> dict[str, Prompt]:

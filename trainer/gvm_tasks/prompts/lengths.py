@@ -2,13 +2,19 @@
 
 The order of draws depends on the exact number of prompts, so it must be known before the first iteration. But most
 prompts are far below the limit, which their bytes or words prove, and a huge one is beyond it after its first pages.
+
+A `maxPromptTokens` that is too low for the data is refused. Its default cannot follow the data, because the servers and
+the micro-batch are sized before anything has read that.
 """
 
+import itertools
 import math
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
+from gvm_api.errors import SpecError
 from gvm_tasks.prompts.problems import Problem
+from gvm_tasks.prompts.prompt_set import SMALLER_IMAGES, PromptSet, by_source
 from gvm_tasks.prompts.rendering import PromptRenderer
 from gvm_tasks.prompts.special_text import SpecialText
 
@@ -20,6 +26,10 @@ A prompt that still exceeds the limit slightly only leaves less room for its res
 _PROBE = 'x"\\é\n<&y'
 """Gets longer in a chat template that escapes or repeats the text."""
 _MAX_REMEMBERED, _LONGEST_WORD = 100_000, 64
+_MOST_PERCENT = 5
+_LONGEST = 2**17
+"""Prompts that are far longer than this are not tokenised whole."""
+_BATCH = 256
 
 
 class Lengths:
@@ -42,7 +52,8 @@ class Lengths:
     def _surely_fits(self, problem: Problem) -> bool:
         if problem.images:
             return False
-        shape = _shape(problem)
+        # Everything that the chat template sees of a problem, except for its texts.
+        shape = repr(([{**message, "content": ""} for message in problem.messages], problem.variables, problem.tools))
         if shape not in self._frames:
             if len(self._frames) >= _MAX_REMEMBERED:
                 return False
@@ -96,16 +107,44 @@ def _num_bytes(text: str) -> int:
     return max(len(text.encode()), len(unicodedata.normalize("NFKC", text).encode()))
 
 
-def _shape(problem: Problem) -> str:
-    """Everything that the chat template sees of a problem, except for its texts."""
-    if isinstance(problem.question, str):
-        return repr((problem.variables, problem.tools))
-    return repr(([{**message, "content": ""} for message in problem.question], problem.variables, problem.tools))
-
-
 def _with_text(problem: Problem, text: str) -> Problem:
-    question = problem.question
-    return problem._replace(
-        question=text if isinstance(question, str) else [{**message, "content": text} for message in question],
-        values=(text,) * len(problem.values),
+    messages = [{**message, "content": text} for message in problem.messages]
+    return problem._replace(question=messages or text, values=(text,) * len(problem.values))
+
+
+def check_default_limit(limit: int, sets: Iterable[PromptSet]) -> None:
+    """Raise ValueError if the limit drops more than 5 % of a set. The message has a value that is enough for all."""
+    needs = [(_needed(prompts), prompts) for prompts in sets if prompts.num_dropped > _may_drop(prompts)]
+    if not needs:
+        return
+    needed, prompts = max(needs, key=lambda need: need[0])
+    problems, total = by_source(prompts)[0].problems, len(prompts.prompts) + prompts.num_dropped
+    raise SpecError(
+        "spec.dataset.maxPromptTokens",
+        f"the default of {limit} would drop {prompts.num_dropped:,} of the {total:,} prompts of {problems.rows.source}",
+        f"set it to {needed} or more, which keeps {100 - _MOST_PERCENT} % of them, or to {limit} to drop them anyway"
+        + ("" if problems.images is None else f", or {SMALLER_IMAGES}"),
     )
+
+
+def check_any_fits(limit: int, prompts: PromptSet) -> None:
+    """Raise ValueError if the limit drops a whole set."""
+    if prompts.num_dropped and not prompts.prompts:
+        problems, needed = by_source(prompts)[0].problems, _needed(prompts)
+        raise SpecError(
+            "spec.dataset.maxPromptTokens",
+            f"{limit} is less than the shortest prompt of {problems.rows.source}",
+            f"raise it to {needed} or more" + ("" if problems.images is None else f", or {SMALLER_IMAGES}"),
+        )
+
+
+def _may_drop(prompts: PromptSet) -> int:
+    return (len(prompts.prompts) + prompts.num_dropped) * _MOST_PERCENT // 100
+
+
+def _needed(prompts: PromptSet) -> int:
+    (kept,) = by_source(prompts)
+    numbers, measure = set(kept.numbers), Lengths(kept.renderer, _LONGEST).measure
+    dropped = (problem for problem in kept.problems if problem.number not in numbers)
+    lengths = [length for batch in itertools.batched(dropped, _BATCH, strict=False) for length in measure(batch)]
+    return sorted(lengths, reverse=True)[_may_drop(prompts)] + kept.renderer.num_repeated

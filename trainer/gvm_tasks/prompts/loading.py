@@ -19,12 +19,11 @@ from gvm_api.paths import is_stated
 from gvm_api.spec import DatasetSpec, EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
 from gvm_runs.pins import NEW_RUN, RunPins
-from gvm_tasks.prompts.evaluation_input import evaluation_input
+from gvm_tasks.prompts.evaluation_sets import evaluation_input
 from gvm_tasks.prompts.job_problems import JobProblems, check_sizes, read_problems
 from gvm_tasks.prompts.lazy_prompts import JoinedPrompts, LazyPrompts
-from gvm_tasks.prompts.lengths import Lengths
+from gvm_tasks.prompts.lengths import Lengths, check_any_fits, check_default_limit
 from gvm_tasks.prompts.problems import Problem, Problems
-from gvm_tasks.prompts.prompt_limit import check_any_fits, check_default_limit
 from gvm_tasks.prompts.prompt_set import PromptSet, ids_and_answers
 from gvm_tasks.prompts.rendering import PromptRenderer
 
@@ -202,7 +201,7 @@ def check_conversations(
     """
     warnings: dict[str, SpecProblem] = {}
     for problem in batch:
-        if isinstance(problem.question, str) and not problem.tools and not problem.images:
+        if not (problem.messages or problem.tools or problem.images):
             continue
         try:
             if problem.images:

@@ -4,7 +4,6 @@ Rank 0 needs that lock for each kernel that it launches, and the other ranks wai
 pickles over a socket. The child ends when that closes, and so with a learner that is killed.
 """
 
-import itertools
 import pickle
 import socket
 import subprocess
@@ -16,7 +15,7 @@ from typing import Any
 
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.anticipation import Compute
-from gvm_tasks.prompts.lazy_prompts import BATCH, prompts_at
+from gvm_tasks.prompts.lazy_prompts import in_batches
 
 _SILENCE_SECONDS = 600
 """The longest wait for the child's next message."""
@@ -77,10 +76,9 @@ def _serve(stream: BufferedRWPair) -> None:
         indices, computations = pickle.load(stream)
         rendered: dict[int, Prompt] = {}
         try:
-            for batch in itertools.batched(sorted(indices), BATCH, strict=False):
-                by_index = dict(zip(batch, prompts_at(prompts, batch), strict=True))
-                _send(stream, by_index)
-                rendered |= by_index
+            for batch in in_batches(prompts, indices):
+                _send(stream, batch)
+                rendered |= batch
         except ValueError as error:
             _send(stream, error)
         else:

@@ -25,7 +25,7 @@ from gvm_tasks.prompts.cells import (
     tool_name,
 )
 from gvm_tasks.prompts.damage import damaged_command
-from gvm_tasks.prompts.image_columns import unseen_images, unseen_media
+from gvm_tasks.prompts.image_columns import other_media_columns, unseen_images
 from gvm_tasks.prompts.markers import as_word, find_markers
 from gvm_tasks.prompts.prefill import is_solution, without_prefill
 from gvm_tasks.prompts.row_images import RowImages, readable, without_bytes
@@ -67,6 +67,11 @@ class Problem(NamedTuple):
     tools: tuple[Tool, ...] = ()
     """The row's functions, for the chat template to describe. Empty if its texts do that already."""
     images: tuple[Image, ...] = ()
+
+    @property
+    def messages(self) -> list[Message]:
+        """The question's chat messages. Empty if it is a text."""
+        return [] if isinstance(self.question, str) else self.question
 
     @property
     def fingerprint(self) -> int:
@@ -126,7 +131,6 @@ class Problems:
     has_only_objects: bool = field(default=True, init=False)
     first_header: int = field(default=0, init=False)
     """The first row that repeats the header, as in tables that were joined. 0: none."""
-
     first_prefill: int = field(default=0, init=False)
     """The first row that ends with an assistant message. 0: none."""
     first_damage: tuple[int, str] | None = field(default=None, init=False)
@@ -194,7 +198,7 @@ class Problems:
             answers = problem.answer if isinstance(problem.answer, list) else [problem.answer]
             if command := damaged_command(" ".join([*problem.texts, *map(str, answers)])):
                 self.first_damage = problem.number, command
-        if not isinstance(problem.question, str) and problem.question[-1]["role"] == "assistant":
+        if problem.messages and problem.messages[-1]["role"] == "assistant":
             self.first_prefill = self.first_prefill or problem.number
         self.has_only_objects &= isinstance(problem.answer, dict)
         if not isinstance(problem.answer, str):
@@ -232,12 +236,8 @@ class Problems:
                     "remove that message, or keep only its beginning",
                 )
             texts = (*before, *[last] * self._uses_of_question, *prefill)
-        values: tuple[str, ...] = ()
-        if self.placeholders:
-            values = tuple(
-                rows.cell(number, placeholder.column, placeholder.meaning) for placeholder in self.placeholders
-            )
-            texts += tuple(values[at] for at in self._uses_of_values)
+        values = tuple(rows.cell(number, each.column, each.meaning) for each in self.placeholders)
+        texts += tuple(values[at] for at in self._uses_of_values)
         row_id = (
             str(self.first_numbers.get(number, number)) if data.id_field is None else rows.text(number, data.id_field)
         )
@@ -338,12 +338,20 @@ class Problems:
                 "because its backslash was read as an escape",
                 f"write \\{command} in JSON, and check the other rows",
             )
-        if self.images is not None:
-            yield from self.images.remarks(self.field_name)
-        yield from unseen_images(
-            self.rows, self.data, self.images, field_name=self.field_name, text_only=self.text_only
-        )
-        yield from unseen_media(self.rows, field_name=self.field_name)
+        if self.images and (without := self.images.without_image):
+            yield SpecProblem(
+                f"{self.field_name}.imageField",
+                f"an image is missing in {len(without):,} of the rows, first in {self.rows.where(min(without))}",
+                "they are used without it, so remove those that need it",
+            )
+        if unseen := unseen_images(self.rows, self.data, self.images, self.text_only):
+            yield SpecProblem(f"{self.field_name}.imageField", *unseen)
+        for column in other_media_columns(self.rows):
+            yield about_rows(
+                f"the column {column!r} of {self.rows.source} refers to video or audio, which is not supported, so the "
+                "model would answer without it",
+                "remove such rows, or give frames as images",
+            )
         if "enable_thinking" in self.rows.columns:
             yield about_rows(
                 "the column enable_thinking has no effect",

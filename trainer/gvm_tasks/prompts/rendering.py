@@ -7,8 +7,9 @@ special tokens; text in a row that looks like one stays text (`special_text`).
 import copy
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Self
 
 from jinja2 import TemplateError
@@ -16,7 +17,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
-from gvm_tasks.images.placement import ModelInput
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.cells import IMAGE_MARK, Message, Tool, tool_name
 from gvm_tasks.prompts.conversation import Dialect, Omission
 from gvm_tasks.prompts.prefill import without_prefill
@@ -64,7 +65,7 @@ class PromptRenderer:
         self.is_chat = spec.dataset.use_chat_template and self.has_chat_template
         self._has_own_tools = spec.environment is not None or "tools" in self._variables
         self._show_tools, self._shows_all_tools = spec.dataset.show_tools, False
-        self._dialect = Dialect(self._without_row_variables)  # a lambda could not be pickled
+        self._dialect = Dialect(partial(self._apply_chat_template, {}))
         self._checked: set[object] = set()
         # Not all that the tokenizer adds: an EOS would tell the model that the text has ended.
         self._before = [] if self.is_chat else self.special.added_before("x")
@@ -83,7 +84,7 @@ class PromptRenderer:
         Raises:
             ValueError: it cannot be rendered. The message names the spec's field.
         """
-        return self._expand_images(self.short_text(problem), problem)
+        return self._expand_images(self._short_text(problem), problem)
 
     def _expand_images(self, text: str, problem: Problem) -> str:
         if self._images is None or not problem.images:
@@ -93,15 +94,21 @@ class PromptRenderer:
         except ValueError as error:
             raise SpecError("spec.dataset.imageField", str(error), "change the row, or the template") from error
 
-    def prompt_tokens(self, problems: Sequence[Problem], short_texts: Sequence[str]) -> list[ModelInput]:
-        """The token IDs of whole prompts, with their images."""
-        encoded = self.token_ids(list(map(self._expand_images, short_texts, problems, strict=True)))
+    def rendered(self, prompts: Sequence[Prompt], problems: Sequence[Problem]) -> list[Prompt]:
+        """The prompts of these problems with their text, their messages, and their tokens and images."""
+        texts = list(map(self._short_text, problems))
+        encoded = self.token_ids(list(map(self._expand_images, texts, problems, strict=True)))
         return [
-            self._images.with_images(ids, problem.images) if self._images and problem.images else tuple(ids)
-            for ids, problem in zip(encoded, problems, strict=True)
+            replace(
+                prompt,
+                text=self.special.unmarked(text),
+                token_ids=self._images.with_images(ids, each.images) if self._images and each.images else tuple(ids),
+                messages=self.messages(each) if self.is_chat else (),
+            )
+            for prompt, each, text, ids in zip(prompts, problems, texts, encoded, strict=True)
         ]
 
-    def short_text(self, problem: Problem) -> str:
+    def _short_text(self, problem: Problem) -> str:
         """`text` with one placeholder for each image."""
         messages = self.conversation(problem)
         if self.is_chat:
@@ -136,8 +143,8 @@ class PromptRenderer:
         if prefill:
             self.text(problem)
         *before, last = messages
-        text = self._apply_chat_template(messages, problem.variables)
-        if self._apply_chat_template([*before, {**last, "content": f"{last['content']}?"}], problem.variables) == text:
+        text = self._apply_chat_template(problem.variables, messages)
+        if self._apply_chat_template(problem.variables, [*before, {**last, "content": f"{last['content']}?"}]) == text:
             raise SpecError(
                 "spec.model.chatTemplate",
                 "the chat template leaves out the question",
@@ -156,14 +163,12 @@ class PromptRenderer:
         Raises:
             ValueError: the template rejects the problem.
         """
-        messages = () if isinstance(problem.question, str) else problem.question
-        shape = (bool(problem.tools), *((message["role"], bool(message["content"]), *message) for message in messages))
+        shape = (bool(problem.tools), *((each["role"], bool(each["content"]), *each) for each in problem.messages))
         if not self.is_chat or shape in self._checked or len(self._checked) > _MOST_SHAPES:
             return []
         self._checked.add(shape)
-        dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, problem.variables, tools))
-        tools = self._tools(problem)
-        return list(dialect.omissions(without_prefill(self.conversation(problem))[0], tools))
+        dialect = Dialect(partial(self._apply_chat_template, problem.variables))
+        return list(dialect.omissions(without_prefill(self.conversation(problem))[0], self._tools(problem)))
 
     def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[SpecProblem]:
         """Names the variables of the job and of a row that the chat template does not know."""
@@ -182,9 +187,8 @@ class PromptRenderer:
 
         The prompt template applies to the problem's question. The spec's system message is added if none is there.
         """
-        marked, question = self.special.marked, problem.question
-        messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-        values = dict(zip(self._names, map(marked, problem.values), strict=True))
+        messages = problem.messages or [{"role": "user", "content": problem.question}]
+        values = dict(zip(self._names, map(self.special.marked, problem.values), strict=True))
         messages = apply_template(list(map(self._for_template, messages)), self._template, values)
         messages = with_system_prompt(with_places(messages, len(problem.images)), self._system)
         return [*messages, *map(self._for_template, later)]
@@ -194,8 +198,7 @@ class PromptRenderer:
 
         The text is a prompt for the assistant, unless the conversation `is_finished`. Raises like `text`.
         """
-        tools = self._tools(problem)
-        return self._apply_chat_template(messages, problem.variables, tools, is_finished=is_finished)
+        return self._apply_chat_template(problem.variables, messages, self._tools(problem), is_finished=is_finished)
 
     def _for_template(self, message: Message) -> Message:
         adapted: Message = _with_texts(self._dialect.message(message), self.special.marked)
@@ -208,13 +211,10 @@ class PromptRenderer:
             return []
         return [_with_texts(tool, self.special.marked) for tool in problem.tools]
 
-    def _without_row_variables(self, messages: list[Message], tools: Sequence[Tool]) -> str:
-        return self._apply_chat_template(messages, {}, tools)
-
     def _apply_chat_template(
         self,
-        messages: list[Message],
         row_variables: Mapping[str, Any],
+        messages: list[Message],
         tools: Sequence[Tool] = (),
         *,
         is_finished: bool = False,
@@ -271,7 +271,7 @@ class PromptRenderer:
         if not (in_system or in_template):
             return 0
         if self.is_chat:
-            if not self._apply_chat_template([{"role": "user", "content": "x"}], {}).startswith(bos):
+            if not self._apply_chat_template({}, [{"role": "user", "content": "x"}]).startswith(bos):
                 return 0
             self._system = self._system and self._system.removeprefix(bos)
         elif not self._before:

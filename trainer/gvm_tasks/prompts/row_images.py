@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from gvm_api.errors import SpecError, SpecProblem
+from gvm_api.errors import SpecError
 from gvm_api.spec import DatasetSpec, DataSpec
 from gvm_tasks.images.image import Image
 from gvm_tasks.prompts.cells import IMAGE_MARK, Message, as_listed, as_question, is_empty
@@ -87,16 +87,6 @@ class RowImages:
         images = tuple(self._image(number, at, *cell) for at, cell in enumerate([*cells, *column_images]))
         self._previous_row = number
         return question, images
-
-    def remarks(self, field_name: str) -> Iterator[SpecProblem]:
-        """What the user should know about the images that have been read."""
-        if self.without_image:
-            yield SpecProblem(
-                f"{field_name}.imageField",
-                f"an image is missing in {len(self.without_image):,} of the rows, first in "
-                f"{self.rows.where(min(self.without_image))}",
-                "they are used without it, so remove those that need it",
-            )
 
     def _image(self, number: int, at: int, column: str, value: Any) -> Image:
         source, folders = source_in(value), self._folders(number)

@@ -70,15 +70,13 @@ class SpecialText:
         return [token_id for token_id, _ in takewhile(lambda pair: pair[1], pairs)]
 
     def _encode_marked(self, text: str) -> list[int]:
-        parts = _MARKED.split(text)  # every second part is the number of a special token
-        ids = [
-            self._as_text(self._tokens[int(part)]) if place % 2 else self.encode(part, as_text=False)
-            for place, part in enumerate(parts)
-        ]
-        return [token_id for part in ids for token_id in part]
-
-    def _as_text(self, token: str) -> list[int]:
-        return list(self._own_tokenizer(token, split_special_tokens=True, **_BARE).input_ids)
+        ids: list[int] = []
+        for place, part in enumerate(_MARKED.split(text)):
+            if place % 2:  # the number of a special token
+                ids += self._own_tokenizer(self._tokens[int(part)], split_special_tokens=True, **_BARE).input_ids
+            else:
+                ids += self.encode(part, as_text=False)
+        return ids
 
     @cached_property
     def _own_tokenizer(self) -> PreTrainedTokenizerBase:

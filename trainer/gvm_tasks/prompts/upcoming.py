@@ -2,13 +2,12 @@
 
 import asyncio
 import copy
-import itertools
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.anticipation import Anticipated
-from gvm_tasks.prompts.lazy_prompts import BATCH, prompts_at
+from gvm_tasks.prompts.lazy_prompts import in_batches
 from gvm_tasks.prompts.mixture import MixtureOrder
 from gvm_tasks.prompts.order import PromptOrder
 from gvm_tasks.prompts.preparing_process import PreparingProcess
@@ -67,8 +66,9 @@ class UpcomingPrompts:
 
     async def _prepare(self, indices: list[int]) -> list[Prompt]:
         rendered: dict[int, Prompt] = {}
-        for batch in itertools.batched(sorted(indices), BATCH, strict=False):  # neighbours are unpacked together
-            rendered.update(zip(batch, await asyncio.to_thread(prompts_at, self._prompts, batch), strict=True))
+        batches = in_batches(self._prompts, indices)
+        while batch := await asyncio.to_thread(next, batches, None):
+            rendered |= batch
         prompts = [rendered[index] for index in indices]
         for function in self._anticipated():
             await asyncio.to_thread(function, prompts)

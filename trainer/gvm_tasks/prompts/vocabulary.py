@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
-from gvm_tasks.prompts.lazy_prompts import LazyPrompts, source_parts
-from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source
 
 
 def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, *, num_vocab: int) -> None:
@@ -21,9 +20,13 @@ def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, 
         return
     texts = [str(tokenizer.decode([token_id])).strip(" \ufffd") for token_id in unknown]
     pattern = re.compile("|".join(map(re.escape, texts)), re.IGNORECASE)
-    for prompts in (part for prompt_set in sets for part in source_parts(prompt_set.prompts)):
-        for prompt in prompts.candidates_for(pattern) if isinstance(prompts, LazyPrompts) else prompts:
-            check_known(max(prompt.token_ids), tokenizer, num_vocab=num_vocab, place="prompts")
+    for prompts in (source for prompt_set in sets for source in by_source(prompt_set)):
+        seen = set()  # the first prompt with each sequence of roles shows the templates' tokens
+        for at, problem in enumerate(map(prompts.problem_at, range(len(prompts)))):
+            roles = tuple(message["role"] for message in problem.messages)
+            if roles not in seen or any(map(pattern.search, problem.texts)):
+                seen.add(roles)
+                check_known(max(prompts[at].token_ids), tokenizer, num_vocab=num_vocab, place="prompts")
 
 
 def check_known(token: int, tokenizer: PreTrainedTokenizerBase, *, num_vocab: int, place: str) -> None:

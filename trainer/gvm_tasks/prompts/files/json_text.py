@@ -16,7 +16,7 @@ _CONSTANTS = {"NaN": None, "Infinity": "Infinity", "-Infinity": "-Infinity"}
 _DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=_CONSTANTS.get)
 _SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n|\{.*([\[{]|[^}],) *\n)")
 _STARTS_CONVERSATION = re.compile(r'\s*\[ *\{ *"(role|content|from|value)" *:')
-_SPACE = re.compile(r"\s*")
+_VISIBLE = re.compile(r"\S")
 _TOO_LONG = f"a row is longer than {MAX_LINE_LENGTH // 2**20} MiB"
 _PART = 2**20
 """Characters that are read at once."""
@@ -109,19 +109,18 @@ class _Document:
             except RecursionError:
                 break
             except json.JSONDecodeError as error:
+                place = self._place(error.pos)
                 # No token of JSON contains a line break, so what follows one cannot mend an error before it.
-                if self._part.find("\n", error.pos) >= 0:
-                    raise _syntax_error(*self._place(error.pos), _reason(error)) from error
-                place, reason = self._place(error.pos), _reason(error)
-                if len(self._part) - self._at > MAX_LINE_LENGTH:
+                may_be_cut = self._part.find("\n", error.pos) < 0
+                if may_be_cut and len(self._part) - self._at > MAX_LINE_LENGTH:
                     raise SpecError(
                         "",
                         f"line {self._place(self._at)[0]}: {_TOO_LONG}, or is not valid JSON at line {place[0]}, "
                         f"column {place[1]}",
                         "shorten or remove it",
                     ) from error
-                if not self._read_more():
-                    raise _syntax_error(*place, reason) from error
+                if not (may_be_cut and self._read_more()):
+                    raise _syntax_error(*place, _reason(error)) from error
             else:
                 if end - self._at > MAX_LINE_LENGTH:
                     raise SpecError("", f"line {self._place(self._at)[0]}: {_TOO_LONG}", "shorten or remove it")
@@ -138,12 +137,12 @@ class _Document:
 
     def _next_character(self) -> str:
         """Move to the next character that is not white space. "" at the end of the file."""
-        while True:
-            space = _SPACE.match(self._part, self._at)
-            assert space is not None, "it may be empty"
-            self._at = space.end()
-            if self._at < len(self._part) or not self._read_more():
-                return self._part[self._at : self._at + 1]
+        while (visible := _VISIBLE.search(self._part, self._at)) is None:
+            self._at = len(self._part)
+            if not self._read_more():
+                return ""
+        self._at = visible.start()
+        return visible[0]
 
     def _read_more(self) -> bool:
         self._line, self._column = self._place(self._at)
