@@ -84,9 +84,7 @@ def history_to_resume(job: GVMTrainingJob, run: RunDirectory) -> History:
 def check_settings(job: GVMTrainingJob, run: RunDirectory) -> None:
     """Refuse a job that would continue the run with other settings for learning, as when it is created again.
 
-    Args:
-        job: as it would run, with the recorded values in its unset fields.
-        run: the directory, which may be empty.
+    `job` is as it would run, with the recorded values in its unset fields. The run's directory may be empty.
 
     Raises:
         SpecError: the message names the differences, and the command for each way on.

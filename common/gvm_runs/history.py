@@ -6,7 +6,7 @@ history.json has the jobs before that one.
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
@@ -107,7 +107,11 @@ class History:
 
 def _known_periods(run: RunDirectory) -> list[Period]:
     """Checkpoints come first, because a restore from a mirror can leave the history.json of another course."""
-    written = dict(_checkpoint_jobs(run))
+    written: dict[int, GVMTrainingJob] = {}
+    for iteration, checkpoint in run.find_checkpoints().items():
+        with suppress(InvalidJobError):  # it may have none; damage is reported when it is loaded
+            file = checkpoint / _JOB
+            written[iteration] = _as_recorded_in(file, load_job(file, is_recorded=True, skips_unknown=True))
     newest = max(written, default=0)
     periods = _periods_in(run.checkpoint(newest))
     periods += [period for period in _periods_in(run.path) if period.last_iteration >= newest]
@@ -116,13 +120,6 @@ def _known_periods(run: RunDirectory) -> list[Period]:
         Period(job, iteration, is_exact=False) for iteration, job in written.items() if iteration not in recorded
     ]
     return sorted(periods, key=lambda period: period.last_iteration)
-
-
-def _checkpoint_jobs(run: RunDirectory) -> Iterator[tuple[int, GVMTrainingJob]]:
-    for iteration, checkpoint in run.find_checkpoints().items():
-        with suppress(InvalidJobError):  # it may have none; damage is reported when it is loaded
-            file = checkpoint / _JOB
-            yield iteration, _as_recorded_in(file, load_job(file, is_recorded=True, skips_unknown=True))
 
 
 def _as_recorded_in(file: Path, job: GVMTrainingJob) -> GVMTrainingJob:

@@ -30,6 +30,11 @@ class KeptFile[T]:
             self._read_version = path, version
         return self._value
 
+    def versioned(self, path: Path) -> tuple[str, T] | None:
+        """`version_of` the file, and its `content`."""
+        value = self.content(path)
+        return None if value is None or self._read_version is None else (self._read_version[1], value)
+
     def _read_anew(self, path: Path) -> T | None:
         try:
             with path.open("rb") as file:

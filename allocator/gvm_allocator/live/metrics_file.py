@@ -43,6 +43,8 @@ class Line:
 class MetricsFile:
     """The complete lines of a file. Not safe for several threads."""
 
+    lines: list[Line]
+    """One per iteration, ascending. If an iteration was repeated, the last line counts."""
     relevant: list[IterationRecord]
     """The records that the run's findings rest on."""
 
@@ -51,7 +53,7 @@ class MetricsFile:
         self._forget()
 
     def _forget(self) -> None:
-        self._lines: list[Line] = []
+        self.lines = []
         self._offset, self._tail = 0, b""
         """The number of bytes that were read as complete lines, and the last of them."""
         self._seen = (0, 0, 0)
@@ -59,11 +61,6 @@ class MetricsFile:
         self.relevant = []
         self.num_unreadable = 0
         self.revision = secrets.token_hex(6)
-
-    @property
-    def lines(self) -> Sequence[Line]:
-        """One line per iteration, ascending. If an iteration was repeated, the last line counts."""
-        return self._lines
 
     @property
     def newest(self) -> IterationRecord | None:
@@ -77,7 +74,8 @@ class MetricsFile:
                 return
             with self._path.open("rb") as file:
                 seen = _identity(os.fstat(file.fileno()))
-                if seen[0] != self._seen[0] or not self._continues(file.fileno()):
+                tail = os.pread(file.fileno(), len(self._tail), self._offset - len(self._tail))
+                if seen[0] != self._seen[0] or tail != self._tail:
                     self._forget()
                 file.seek(self._offset)
                 self._add_lines(file)
@@ -106,24 +104,20 @@ class MetricsFile:
                 self._tail = (self._tail + text)[-_TAIL_BYTES:]
             self.relevant = relevant_records(self.relevant)
 
-    def _continues(self, descriptor: int) -> bool:
-        tail = os.pread(descriptor, len(self._tail), self._offset - len(self._tail))
-        return tail == self._tail
-
     def _add(self, text: bytes) -> None:
         record = read_record(text)
         if record is None:
             self.num_unreadable += bool(text.strip())
             return
-        if self._lines and record.iteration <= self._lines[-1].iteration:
-            self._lines = [line for line in self._lines if line.iteration < record.iteration]
-            self.relevant = [earlier for _, earlier in self.read(self._lines)]
+        if self.lines and record.iteration <= self.lines[-1].iteration:
+            self.lines = [line for line in self.lines if line.iteration < record.iteration]
+            self.relevant = [earlier for _, earlier in self.read(self.lines)]
             self._recent = self.relevant[-RECENT_ITERATIONS:]
             self.revision = secrets.token_hex(6)
         self._recent = [*self._recent, record][-RECENT_ITERATIONS:]
         self.relevant.append(record)
         ratios = tuple(variance_ratio(self._recent, kind) for kind in VARIANCES)
-        self._lines.append(
+        self.lines.append(
             Line(iteration=record.iteration, is_evaluated=bool(record.eval), start=self._offset, variance_ratios=ratios)
         )
 

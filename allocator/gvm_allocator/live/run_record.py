@@ -1,7 +1,7 @@
 """What the learner wrote to the run directory, for the live page: iterations, last plan, samples, evaluations, job.
 
-A poll without news costs a few stats. This never takes the lock of the allocator's own state. Directories written by
-other versions may lack some of the files.
+A poll without news costs a few stats. This never takes the lock of the allocator's own state. Any of the files may be
+missing.
 """
 
 import threading
@@ -23,7 +23,7 @@ from gvm_api.status import JobStatus
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.before_and_after import BeforeAndAfter, before_and_after
 from gvm_runs.display.decisions import decision_text
-from gvm_runs.display.traits import policy_traits
+from gvm_runs.display.series import policy_traits
 from gvm_runs.figures.evaluations import superseded
 from gvm_runs.figures.histogram import Bars
 from gvm_runs.figures.score_limits import limits_in_run
@@ -163,16 +163,14 @@ class RunRecord:
         """Version and JSON (a PlanView) of the newest plan, or None if there is no readable one."""
         with self._lock:
             self._metrics.refresh()
-            path = self._newest_plan()
-            return _with_version(path, self._plan_file.content(path))
+            return self._plan_file.versioned(self._newest_plan())
 
     def samples(self, iteration: int | None = None) -> tuple[str, bytes] | None:
         """Version and JSON (a SamplesView) of an iteration's or the latest samples. None if none can be read."""
         with self._lock:
             if self._until is not None and (iteration or 0) > self._until:
                 return None
-            path = self._samples_path(iteration)
-            return _with_version(path, self._samples_file.content(path))
+            return self._samples_file.versioned(self._samples_path(iteration))
 
     def evaluations(self) -> tuple[str, bytes] | None:
         """Version and JSON (an EvaluationsView) of the first and the last evaluation, or None if there was none."""
@@ -211,11 +209,6 @@ class RunRecord:
         last = done + 1 if self._until is None else self._until
         newest = max((iteration for iteration in self._plans[1] if iteration <= last), default=0)
         return self._directory.plan_file(newest)
-
-
-def _with_version(path: Path, body: bytes | None) -> tuple[str, bytes] | None:
-    version = version_of(path)
-    return None if version is None or body is None else (version, body)
 
 
 def _read_plan(content: bytes) -> bytes:

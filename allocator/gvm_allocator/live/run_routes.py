@@ -14,7 +14,7 @@ from gvm_allocator.live.views import EvaluationsView, JobList, PlanView, RunFact
 from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.jobs import Jobs, NotFoundError
 from gvm_api.progress import Progress
-from gvm_runs.display.traits import policy_traits
+from gvm_runs.display.series import policy_traits
 
 _POLL_SECONDS = 2.0
 """As in client.js."""
@@ -28,13 +28,19 @@ async def await_last_poll(app: FastAPI) -> None:
 
 def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRouter:
     """The live page's routes. Without a run directory, a job only has its progress."""
-    reader = _Reader(jobs, record)
     router = APIRouter(prefix="/v1/jobs", dependencies=[Depends(bearer)])
+
+    def record_of(job: str) -> RunRecord:
+        if record is None or not record.belongs_to(job):
+            jobs.progress(job)  # raises if the job is unknown
+            raise NotFoundError(f"job {job!r} has its run directory elsewhere; ask the allocator that it runs with")
+        return record
 
     @router.get("")
     def names() -> JobList:
         """List the jobs that the token gives access to."""
-        return JobList(jobs=tuple(reader.names()))
+        recorded = None if record is None else record.job
+        return JobList(jobs=tuple(sorted({*jobs.names(), *([recorded] if recorded else [])})))
 
     @router.get("/{job}/run", response_model=RunView)
     def run(
@@ -51,13 +57,17 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
     ) -> Response:
         """Read the run's state and its lines of `metrics.jsonl`, thinned out if there are many."""
         request.app.state.page_polled_at = time.monotonic()
-        return json_answer(request, reader.view(job, after, revision).model_dump_json().encode())
+        if record is not None and record.belongs_to(job):
+            view = record.completed(_view(jobs, record, job), after=after, revision=revision)
+        else:
+            view = _view(jobs, None, job)
+        return json_answer(request, view.model_dump_json().encode())
 
     @router.get("/{job}/run/plan", response_model=PlanView)
     def plan(job: str, request: Request) -> Response:
         """Read the newest plan. With many prompts, only a selection of them is returned."""
         missing = f"job {job!r} has no plan in its run directory yet; wait for its first iteration"
-        return _answer(request, reader.record_of(job).plan(), missing)
+        return _answer(request, record_of(job).plan(), missing)
 
     @router.get("/{job}/run/samples", response_model=SamplesView)
     def samples(
@@ -71,13 +81,13 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
         missing = "samples in its run directory; wait for its first iteration, or set storage.saveSamples: true"
         if iteration is not None:
             missing = f"selection of samples for iteration {iteration}; try gvm samples"
-        return _answer(request, reader.record_of(job).samples(iteration), f"job {job!r} has no {missing}")
+        return _answer(request, record_of(job).samples(iteration), f"job {job!r} has no {missing}")
 
     @router.get("/{job}/run/evaluations", response_model=EvaluationsView)
     def evaluations(job: str, request: Request) -> Response:
         """Read the first and the last evaluation of each set that was evaluated at least twice."""
         missing = f"job {job!r} has not been evaluated; wait, or set evaluation.datasets"
-        return _answer(request, reader.record_of(job).evaluations(), missing)
+        return _answer(request, record_of(job).evaluations(), missing)
 
     return router
 
@@ -88,45 +98,25 @@ def _answer(request: Request, versioned: tuple[str, bytes] | None, missing: str)
     return json_answer(request, versioned[1], version=versioned[0])
 
 
-class _Reader:
-    """Combines what the allocator knows about a job with its run directory."""
+def _view(jobs: Jobs, record: RunRecord | None, job: str) -> RunView:
+    """What the allocator knows about a job, with the settings in its record. Raises NotFoundError if it is unknown."""
+    if record is not None and record.job == job and job not in jobs.names():
+        progress, age = Progress(phase="Starting"), None
+    else:
+        progress, age = jobs.progress(job), jobs.progress_age_seconds(job)
+    return RunView(
+        job=job,
+        facts=(record and record.facts()) or _registered_facts(jobs, job),
+        progress=progress,
+        progress_age_seconds=age,
+        phase=run_phase(progress, age, None, iteration=0, checkpoint=None, run=job),
+        server_seconds=time.time(),
+    )
 
-    def __init__(self, jobs: Jobs, record: RunRecord | None) -> None:
-        self._jobs = jobs
-        self._record = record
 
-    def names(self) -> list[str]:
-        """Registered jobs, and the one named in the run directory."""
-        recorded = None if self._record is None else self._record.job
-        return sorted({*self._jobs.names(), *([recorded] if recorded else [])})
-
-    def record_of(self, job: str) -> RunRecord:
-        """The job's record. Raises NotFoundError if its run directory is elsewhere, or the job is unknown."""
-        if self._record is None or not self._record.belongs_to(job):
-            self._jobs.progress(job)
-            raise NotFoundError(f"job {job!r} has its run directory elsewhere; ask the allocator that it runs with")
-        return self._record
-
-    def view(self, job: str, after: int, revision: str) -> RunView:
-        """The run's state and records. Raises NotFoundError if the job is unknown."""
-        record = self._record if self._record is not None and self._record.belongs_to(job) else None
-        if record is not None and record.job == job and job not in self._jobs.names():
-            progress, age = Progress(phase="Starting"), None
-        else:
-            progress, age = self._jobs.progress(job), self._jobs.progress_age_seconds(job)
-        view = RunView(
-            job=job,
-            facts=(record and record.facts()) or self._registered_facts(job),
-            progress=progress,
-            progress_age_seconds=age,
-            phase=run_phase(progress, age, None, iteration=0, checkpoint=None, run=job),
-            server_seconds=time.time(),
-        )
-        return view if record is None else record.completed(view, after=after, revision=revision)
-
-    def _registered_facts(self, job: str) -> RunFacts:
-        if (allocation := self._jobs.allocation(job)) is None:
-            return RunFacts()
-        return RunFacts(
-            policy=allocation.policy, traits=policy_traits(allocation), samples_per_prompt=allocation.samples_per_prompt
-        )
+def _registered_facts(jobs: Jobs, job: str) -> RunFacts:
+    if (allocation := jobs.allocation(job)) is None:
+        return RunFacts()
+    return RunFacts(
+        policy=allocation.policy, traits=policy_traits(allocation), samples_per_prompt=allocation.samples_per_prompt
+    )

@@ -7,7 +7,7 @@ from pydantic import Field
 from gvm_allocator.live.run_phase import RunPhase
 from gvm_api.base import UNSET, Contract, Count
 from gvm_api.progress import Progress
-from gvm_runs.display.traits import Trait
+from gvm_runs.display.series import Trait
 from gvm_runs.figures.derived import Derived
 from gvm_runs.figures.histogram import Bars, SizeBin
 

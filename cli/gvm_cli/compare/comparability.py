@@ -14,13 +14,13 @@ from gvm_cli.compare.differences import (
     evaluation_difference,
     input_differences,
     last_shared,
-    recorded_differences,
+    rate_difference,
     step_differences,
     token_differences,
     token_excess,
     token_means,
 )
-from gvm_cli.compare.groups import Group
+from gvm_cli.compare.groups import Group, runs_of
 from gvm_cli.records.run import Run
 
 DEFAULT_TOKEN_TOLERANCE = 0.1
@@ -50,7 +50,7 @@ def check_comparable(groups: Sequence[Group], token_tolerance: float = DEFAULT_T
     if not any(_policies(cell) == _policies(groups) for cell in cells):  # a policy's effect is mixed with another
         problems = _configured_differences(groups, runs)
     else:
-        problems = list(_job_differences(runs[0], runs[1:], settings.scoring))
+        problems = list(_job_differences(runs[0], runs[1:], lambda run: settings.part(run, settings.SCORING)))
         is_sweep = _is_sweep(groups)
         for cell in (cell for cell in cells if len(_policies(cell)) > 1 or not is_sweep):
             problems += _unfair_differences(cell, token_tolerance)
@@ -95,12 +95,13 @@ def _by_training(groups: Sequence[Group]) -> list[list[Group]]:
 
 def _unfair_differences(groups: Sequence[Group], token_tolerance: float) -> list[SpecProblem]:
     """Differences in the configuration or, only if there are none to explain them, in what the runs recorded."""
-    runs = [run for group in groups for run in group.runs]
-    return _configured_differences(groups, runs) or [
-        *(problem for run in runs[1:] for problem in recorded_differences(runs[0], run, last_shared(runs))),
-        *step_differences(runs, last_shared(runs)),
-        *token_differences(groups, token_tolerance),
-    ]
+    runs = runs_of(groups)
+    if differences := _configured_differences(groups, runs):
+        return differences
+    last = last_shared(runs)
+    for run in runs[1:]:
+        differences += [*rate_difference(runs[0], run), *evaluation_difference(runs[0], run, last)]
+    return [*differences, *step_differences(runs, last), *token_differences(groups, token_tolerance)]
 
 
 def caveats(groups: Sequence[Group]) -> list[str]:
@@ -114,9 +115,9 @@ def caveats(groups: Sequence[Group]) -> list[str]:
     differences = _configured_differences(groups, firsts)
     for run in others:
         # Recorded rates that differ are no news if the configured ones do.
-        has_same_rate = run.job.spec.learner.learning_rate == first.job.spec.learner.learning_rate
-        compare = recorded_differences if has_same_rate else evaluation_difference
-        differences += compare(first, run, last_shared(firsts))
+        if run.job.spec.learner.learning_rate == first.job.spec.learner.learning_rate:
+            differences += rate_difference(first, run)
+        differences += evaluation_difference(first, run, last_shared(firsts))
     differences += step_differences(firsts, last_shared(firsts))
     return _as_caveats([*differences, *input_differences(runs)])
 
@@ -128,7 +129,7 @@ def _as_caveats(differences: Sequence[SpecProblem]) -> list[str]:
 
 def _checked_runs(groups: Sequence[Group]) -> list[Run]:
     """Raise ValueError unless there are several, and those of each group have the same settings and other seeds."""
-    runs = [run for group in groups for run in group.runs]
+    runs = runs_of(groups)
     if len(runs) < 2:
         raise ValueError(
             "RUN_DIRS: there is only one run; give at least two, for example one with uniform and one with gvm_auto"
@@ -157,28 +158,25 @@ def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator
 
 
 def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecProblem]:
-    budget = _budget(first)
+    budget, first_product = _budget(first)
     by_budget: dict[tuple[float, str], list[str]] = {}
     for run in others:
-        if not math.isclose(budget, _budget(run), rel_tol=_BUDGET_TOLERANCE):
-            by_budget.setdefault((_budget(run), _as_product(run)), []).append(str(run.directory))
+        by_budget.setdefault(_budget(run), []).append(str(run.directory))
     for (run_budget, product), directories in by_budget.items():
-        yield SpecProblem(
-            "spec.allocation",
-            f"{budget:,.0f} samples per iteration in {first.directory} ({_as_product(first)}) but {run_budget:,.0f} in "
-            f"{', '.join(directories)} ({product})",
-            "more samples are not a better allocation; repeat one run with a promptsPerIteration that makes them equal",
-        )
+        if not math.isclose(budget, run_budget, rel_tol=_BUDGET_TOLERANCE):
+            yield SpecProblem(
+                "spec.allocation",
+                f"{budget:,.0f} samples per iteration in {first.directory} ({first_product}) but {run_budget:,.0f} in "
+                f"{', '.join(directories)} ({product})",
+                "more samples are not a better allocation; repeat one run with a promptsPerIteration that makes them "
+                "equal",
+            )
 
 
-def _budget(run: Run) -> float:
-    """The average number of samples in an iteration."""
-    return run.job.spec.allocation.samples_per_prompt * run.job.spec.algorithm.prompts_per_iteration
-
-
-def _as_product(run: Run) -> str:
+def _budget(run: Run) -> tuple[float, str]:
+    """The average number of samples in an iteration, and the product that it is."""
     num_prompts, size = run.job.spec.algorithm.prompts_per_iteration, run.job.spec.allocation.samples_per_prompt
-    return f"promptsPerIteration {num_prompts} × samplesPerPrompt {size:g}"
+    return size * num_prompts, f"promptsPerIteration {num_prompts} × samplesPerPrompt {size:g}"
 
 
 def _differences_within(group: Group) -> Iterator[SpecProblem]:

@@ -4,18 +4,19 @@ A score is the result on the first evaluation set in the metric of the jobs: acc
 between evaluations, and grids end with the shortest run, so that all runs have the same cost at the last point.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
 
 from gvm_api.iteration import METRICS, Metric
-from gvm_cli.compare.costs import COSTS, CostKind, CostName, Spent, accounting_conflict, from_totals
-from gvm_cli.compare.groups import Group
+from gvm_cli.compare.costs import COSTS, CostKind, CostName, Spent, from_totals
+from gvm_cli.compare.groups import Group, runs_of
 from gvm_cli.compare.seed_statistics import Curves, Interval, Ratio, difference_interval, mean_interval, reach_ratio
 from gvm_cli.records.curves import FloatArray
 from gvm_cli.records.figures import FORMATS, MetricFormat
 from gvm_cli.records.run import Run, or_nan
+from gvm_runs.migrations import accounting_conflict
 
 _GRID_POINTS = 401
 
@@ -82,7 +83,6 @@ class Comparison:
     """The baseline's best mean score up to that point."""
 
     results: tuple[Result, ...]
-    by_cost: Overlay
     metric: Metric
 
     @property
@@ -93,15 +93,6 @@ class Comparison:
     def is_difference_interpolated(self, result: Result) -> bool:
         """Whether the score of this group or that of the baseline is interpolated."""
         return any(row.is_interpolated for row in self.results if row.label in (result.label, self.baseline))
-
-
-@dataclass(frozen=True, slots=True)
-class _Side:
-    group: Group
-    curves: Curves
-    score: FloatArray
-    """Each run's score at the cost that all runs have reached."""
-    is_interpolated: bool
 
 
 def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: CostName = "tokens") -> Comparison:
@@ -115,50 +106,38 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: C
     if baseline is not None and baseline not in labels:
         raise ValueError(f"--baseline {baseline!r}: is not one of the groups; choose one of {', '.join(labels)}")
     name, metric, spent = _evaluation_set(groups), _metric(groups), COSTS[cost].spent
-    if unknown := _runs_with_unknown_cost(groups, spent):
-        raise ValueError(
-            f"--cost {cost}: is unknown for {', '.join(str(run.directory) for run in unknown)}, because the run has "
-            "not recorded it or records are missing; use --cost tokens"
-        )
-    if cost == "price" and (conflict := accounting_conflict(groups)):
-        raise ValueError(f"--cost price: cannot be compared, because {conflict}; use --cost tokens, or run them again")
-    by_cost = overlay(groups, spent)
-    limit = float(by_cost.x[-1])
-    first = max(_curve(run, name, ITERATIONS)[0][0] for group in groups for run in group.runs)
-    sides = [
-        _Side(
-            group,
-            _by_evaluation(group, name, first, spent, limit, metric),
-            curves[:, -1],
-            any(is_interpolated(run, name, spent, limit) for run in group.runs),
-        )
-        for group, curves in zip(groups, by_cost.curves, strict=True)
-    ]
+    if obstacle := _obstacle(groups, spent):
+        raise ValueError(f"--cost {cost}: {obstacle}")
+    limit = float(overlay(groups, spent).x[-1])
+    first = max(run.curve(name)[0][0].iteration for run in runs_of(groups))
+    curves = {group.label: _by_evaluation(group, first, spent, limit, metric) for group in groups}
     uniform = sorted((label for label in labels if label.split()[0] == "uniform"), key=lambda label: label != "uniform")
-    base = sides[labels.index(baseline or [*uniform, *labels][0])]
+    base = groups[labels.index(baseline or [*uniform, *labels][0])]
     return Comparison(
         evaluation_set=name,
-        baseline=base.group.label,
+        baseline=base.label,
         cost=COSTS[cost],
         limit=limit,
-        best=base.curves.mean.best.item(),
-        results=tuple(_result(side, base, name, spent, limit) for side in sides),
-        by_cost=by_cost,
+        best=curves[base.label].mean.best.item(),
+        results=tuple(_result(group, base, curves, spent, metric) for group in groups),
         metric=metric,
     )
 
 
 def compare_by_each_cost(groups: Sequence[Group], baseline: str | None = None) -> dict[CostName, Comparison | None]:
-    """`compare_groups` for every cost. None unless all runs recorded it alike, and have a range of it in common."""
+    """`compare_groups` for every cost. None for those that are not `is_comparable_by`."""
     return {
-        name: compare_groups(groups, baseline, name) if _overlap(groups, kind.spent) else None
+        name: compare_groups(groups, baseline, name) if is_comparable_by(groups, kind.spent) else None
         for name, kind in COSTS.items()
     }
 
 
-def is_interpolated(run: Run, name: str, spent: Spent, cost: float) -> bool:
-    """Whether a run has no evaluation on a set at exactly this cost."""
-    return cost not in costs_of_evaluations(run, name, spent)
+def curve_of(run: Run, spent: Spent, metric: Metric | None = None) -> tuple[FloatArray, FloatArray]:
+    """Cost and score of each of a run's evaluations on its first set. For the default metric, see `Run.curve`."""
+    scored = run.curve(run.evaluation_sets[0], metric)
+    by_iteration = {line.iteration: cost for line, cost in zip(run.lines, spent(run.lines), strict=True)}
+    x = np.array([by_iteration[line.iteration] for line, _, _ in scored], dtype=float)
+    return x, np.array([score for _, _, score in scored], dtype=float)
 
 
 def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
@@ -167,8 +146,8 @@ def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
     Raises:
         ValueError: the runs have no evaluation set or no range in common.
     """
-    name, metric = _evaluation_set(groups), _metric(groups)
-    runs = [[_curve(run, name, spent, metric) for run in group.runs] for group in groups]
+    metric = _metric(groups)
+    runs = [[curve_of(run, spent, metric) for run in group.runs] for group in groups]
     all_curves = [curve for group in runs for curve in group]
     start, end = max(x[0] for x, _ in all_curves), min(x[-1] for x, _ in all_curves)
     if start > end:
@@ -184,22 +163,22 @@ def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
     )
 
 
-def overlay_if_known(groups: Sequence[Group], spent: Spent) -> Overlay | None:
-    """`overlay`, or None unless there is a range of the cost in which all runs have a score."""
-    return overlay(groups, spent) if _overlap(groups, spent) else None
+def is_comparable_by(groups: Sequence[Group], spent: Spent) -> bool:
+    """Whether all runs recorded a cost alike, and have scores in a common range of it."""
+    metric = _metric(groups)
+    costs = [curve_of(run, spent, metric)[0] for run in runs_of(groups)]
+    return not _obstacle(groups, spent) and bool(max(x[0] for x in costs) < min(x[-1] for x in costs))
 
 
-def _overlap(groups: Sequence[Group], spent: Spent) -> bool:
-    if spent is COSTS["price"].spent and accounting_conflict(groups):
-        return False
-    name = _evaluation_set(groups)
-    costs = [_curve(run, name, spent)[0] for group in groups for run in group.runs]
-    return not _runs_with_unknown_cost(groups, spent) and bool(max(x[0] for x in costs) < min(x[-1] for x in costs))
-
-
-def _runs_with_unknown_cost(groups: Sequence[Group], spent: Spent) -> list[Run]:
-    name = _evaluation_set(groups)
-    return [run for group in groups for run in group.runs if np.isnan(_curve(run, name, spent)[0]).any()]
+def _obstacle(groups: Sequence[Group], spent: Spent) -> str:
+    """Why a cost cannot be used, and what to do. Empty if all runs recorded it in the same way."""
+    runs = runs_of(groups)
+    if unknown := ", ".join(str(run.directory) for run in runs if np.isnan(curve_of(run, spent)[0]).any()):
+        why = "the run has not recorded it or records are missing"
+        return f"is unknown for {unknown}, because {why}; use --cost tokens"
+    if spent is COSTS["price"].spent and (conflict := accounting_conflict({r.directory: r.lines[-1] for r in runs})):
+        return f"cannot be compared, because {conflict}; use --cost tokens, or run them again"
+    return ""
 
 
 def pairs(group: Group, base: Group) -> list[tuple[int, int]]:
@@ -213,7 +192,7 @@ def pairs(group: Group, base: Group) -> list[tuple[int, int]]:
 
 
 def _evaluation_set(groups: Sequence[Group]) -> str:
-    names = [run.evaluation_sets[:1] for group in groups for run in group.runs]
+    names = [run.evaluation_sets[:1] for run in runs_of(groups)]
     if () in names or len(set(names)) > 1:
         raise ValueError(
             "RUN_DIRS: the runs have no evaluation in common; wait for the first one, and use the same "
@@ -224,29 +203,17 @@ def _evaluation_set(groups: Sequence[Group]) -> str:
 
 def _metric(groups: Sequence[Group]) -> Metric:
     """The mean reward if a job asks for it, and all runs have measured it."""
-    runs, name = [run for group in groups for run in group.runs], _evaluation_set(groups)
+    runs, name = runs_of(groups), _evaluation_set(groups)
     is_asked = any(run.metric == "reward" for run in runs)
     return "reward" if is_asked and all(run.curve(name, "reward") for run in runs) else "accuracy"
 
 
-def costs_of_evaluations(run: Run, name: str, spent: Spent) -> FloatArray:
-    """What a run had spent at each of its evaluations on a set."""
-    return _curve(run, name, spent)[0]
-
-
-def _curve(run: Run, name: str, spent: Spent, metric: Metric | None = None) -> tuple[FloatArray, FloatArray]:
-    scored = run.curve(name, metric)
-    by_iteration = {line.iteration: cost for line, cost in zip(run.lines, spent(run.lines), strict=True)}
-    x = np.array([by_iteration[line.iteration] for line, _, _ in scored], dtype=float)
-    return x, np.array([score for _, _, score in scored], dtype=float)
-
-
-def _by_evaluation(group: Group, name: str, first: float, spent: Spent, limit: float, metric: Metric) -> Curves:
+def _by_evaluation(group: Group, first: float, spent: Spent, limit: float, metric: Metric) -> Curves:
     """The runs wherever one of them was evaluated, from iteration `first` on and up to the cost `limit`.
 
     A run that has ended stays at its last evaluation.
     """
-    runs = [(_curve(run, name, ITERATIONS, metric)[0], *_curve(run, name, spent, metric)) for run in group.runs]
+    runs = [(curve_of(run, ITERATIONS, metric)[0], *curve_of(run, spent, metric)) for run in group.runs]
     shared = np.unique(np.concatenate([iterations for iterations, _, _ in runs]).clip(min=first))
     return Curves(
         cost=np.stack([np.interp(shared, iterations, cost) for iterations, cost, _ in runs]),
@@ -265,27 +232,29 @@ def _mean_at(cost: float, curves: Sequence[tuple[FloatArray, FloatArray]]) -> In
     return mean_interval(scores).if_meaningful(num_seeds=len(scores), scale=_scale(scores))
 
 
-def _result(side: _Side, base: _Side, name: str, spent: Spent, limit: float) -> Result:
-    accuracies, rewards = ([_curve(run, name, spent, each) for run in side.group.runs] for each in METRICS)
+def _result(group: Group, base: Group, by_label: Mapping[str, Curves], spent: Spent, metric: Metric) -> Result:
+    curves, base_curves = by_label[group.label], by_label[base.label]
+    limit = curves.limit
+    accuracies, rewards = ([curve_of(run, spent, each) for run in group.runs] for each in METRICS)
     has_rewards = all(len(cost) and cost[0] <= limit <= cost[-1] for cost, _ in rewards)
     result = Result(
-        label=side.group.label,
-        policy=side.group.runs[0].job.spec.allocation.policy,
-        num_seeds=len(side.curves),
+        label=group.label,
+        policy=group.runs[0].job.spec.allocation.policy,
+        num_seeds=len(curves),
         accuracy=_mean_at(limit, accuracies) if all(len(cost) for cost, _ in accuracies) else None,
         reward=_mean_at(limit, rewards) if has_rewards else None,
-        is_interpolated=side.is_interpolated,
-        cost_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),
+        is_interpolated=any(limit not in curve_of(run, spent)[0] for run in group.runs),
+        cost_to_best=curves.mean.cost_of(base_curves.mean.best).item(),
     )
-    if side is base:
+    if group is base:
         return result
-    paired = pairs(side.group, base.group)
-    order = [place for _, place in paired] or list(range(len(base.curves)))
-    difference = difference_interval(side.score, base.score[order], is_paired=bool(paired))
-    num_seeds, scale = min(len(side.score), len(base.score)), _scale(np.append(side.score, base.score))
+    paired = pairs(group, base)
+    order = [place for _, place in paired] or list(range(len(base_curves)))
+    own, theirs = (np.array([np.interp(limit, *curve_of(r, spent, metric)) for r in g.runs]) for g in (group, base))
+    difference = difference_interval(own, theirs[order], is_paired=bool(paired))
     return replace(
         result,
-        difference=difference.if_meaningful(num_seeds=num_seeds, scale=scale),
-        ratio=reach_ratio(side.curves, base.curves.means([[place] for place in order]), is_paired=bool(paired)),
+        difference=difference.if_meaningful(num_seeds=min(len(own), len(theirs)), scale=_scale(np.append(own, theirs))),
+        ratio=reach_ratio(curves, base_curves.means([[place] for place in order]), is_paired=bool(paired)),
         num_pairs=len(paired),
     )

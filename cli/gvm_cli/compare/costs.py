@@ -8,10 +8,8 @@ from typing import Literal
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import IterationRecord
-from gvm_cli.compare.groups import Group
 from gvm_cli.records.figures import total_tokens
 from gvm_runs.figures.learning_curve import comparable_cost, training_seconds
-from gvm_runs.figures.spending import EARLIER_ACCOUNTING
 
 CostName = Literal["tokens", "price", "seconds"]
 Spent = Callable[[Sequence[IterationRecord]], Sequence[float]]
@@ -33,14 +31,6 @@ class CostKind:
 def from_totals(read: Callable[[IterationRecord], float]) -> Spent:
     """A cost whose running total `read` takes from each record."""
     return lambda lines: [read(line) for line in lines]
-
-
-def accounting_conflict(groups: Sequence[Group]) -> str:
-    """Why the runs' priced tokens cannot be compared. Empty if they were all counted in the same way."""
-    runs = [run for group in groups for run in group.runs if run.lines[-1].work_total is not None]
-    earlier = [str(run.directory) for run in runs if run.lines[-1].accounting is None]
-    is_mixed = 0 < len(earlier) < len(runs)
-    return f"{EARLIER_ACCOUNTING}, and such a release started {', '.join(earlier)}" if is_mixed else ""
 
 
 def _seconds(lines: Sequence[IterationRecord]) -> list[float]:

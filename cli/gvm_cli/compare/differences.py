@@ -10,7 +10,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.spec.job import POLICY_PATH
 from gvm_api.wording import counted
 from gvm_cli.compare import settings
-from gvm_cli.compare.groups import Group
+from gvm_cli.compare.groups import Group, runs_of
 from gvm_cli.records.figures import total_tokens
 from gvm_cli.records.run import Run, or_nan
 from gvm_runs.figures.sft import sft_progress
@@ -18,12 +18,6 @@ from gvm_runs.figures.sft import sft_progress
 _STEP_TOLERANCE = 0.05
 """Share of the larger number of steps. Mini-batches without a gradient are skipped, which depends on allocation and
 chance."""
-
-
-def recorded_differences(a: Run, b: Run, last: int | None) -> Iterator[SpecProblem]:
-    """Differences in learning rates, and in evaluations up to the last common iteration."""
-    yield from _rate_difference(a, b)
-    yield from evaluation_difference(a, b, last)
 
 
 class _Input(NamedTuple):
@@ -58,7 +52,7 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
     for field, named in spec.models.items():
         if model := initial_models.get(field):
             yield _Input(field, named.revision, f"{named.path!r} had other weights"), (model.weights, model.adapter)
-    data = (settings.identity(settings.prompts(run)), spec.algorithm.trains_on_reward)
+    data = (settings.identity(settings.part(run, settings.PROMPTS)), spec.algorithm.trains_on_reward)
     yield _Input("spec.dataset.path", data, f"{spec.dataset.paths!r} had other prompts"), inputs.training
     if spec.sft is not None:
         yield _Input("spec.sft", (data, spec.sft.dataset, spec.sft.columns), "had other examples"), inputs.sft
@@ -77,17 +71,16 @@ def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecProb
     steps = [(taken, run) for run in runs if (taken := _line(run, last).step) is not None]
     if not (recorded := sorted(steps, key=lambda pair: pair[0])):
         return
-    too_many = [(taken, run) for taken, run in recorded if taken > _asked_steps(run, last)]
-    for taken, run in too_many:
-        yield SpecProblem(
-            f"optimiser steps at iteration {last}",
-            f"{taken:,.0f} in {run.directory}, whose job asks for {_asked_steps(run, last):,}",
-            "more updates are not a better allocation; repeat the run with its job.yaml unchanged",
-        )
+    field, has_too_many = f"optimiser steps at iteration {last}", False
+    for taken, run in recorded:
+        if taken > (asked := last * run.job.spec.algorithm.updates_per_iteration):
+            has_too_many = True
+            fix = "more updates are not a better allocation; repeat the run with its job.yaml unchanged"
+            yield SpecProblem(field, f"{taken:,.0f} in {run.directory}, whose job asks for {asked:,}", fix)
     (fewest, fewest_run), (most, most_run) = recorded[0], recorded[-1]
-    if not too_many and most - fewest > _STEP_TOLERANCE * most:
+    if not has_too_many and most - fewest > _STEP_TOLERANCE * most:
         yield SpecProblem(
-            f"optimiser steps at iteration {last}",
+            field,
             f"{fewest:,.0f} in {fewest_run.directory} but {most:,.0f} in {most_run.directory}, "
             f"more than {_STEP_TOLERANCE:.0%} apart",
             "too many updates had no gradient and were skipped; repeat both runs with a larger "
@@ -97,12 +90,13 @@ def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecProb
 
 def token_differences(groups: Sequence[Group], tolerance: float) -> Iterator[SpecProblem]:
     """The group that used most tokens compared with the one that used fewest, independent of their order."""
-    last = last_shared([run for group in groups for run in group.runs])
+    last = last_shared(runs_of(groups))
     means = token_means(groups)
     fewest, most = (choose(range(len(groups)), key=means.__getitem__) for choose in (min, max))
     excess = means[most] / means[fewest] - 1 if means[fewest] > 0 else 0.0
     if excess > tolerance:
-        spent = [f"{means[i]:,.0f} for {groups[i].label} ({groups[i].directories})" for i in (fewest, most)]
+        directories = [", ".join(str(run.directory) for run in group.runs) for group in groups]
+        spent = [f"{means[i]:,.0f} for {groups[i].label} ({directories[i]})" for i in (fewest, most)]
         yield SpecProblem(
             f"generated tokens at iteration {last}",
             f"{spent[0]} but {spent[1]}, {excess:.0%} more while --token-tolerance allows {tolerance:.0%}",
@@ -117,7 +111,7 @@ def last_shared(runs: Sequence[Run]) -> int | None:
 
 def token_means(groups: Sequence[Group]) -> list[float]:
     """Mean generated tokens of each group's runs at the last common iteration. NaN if there is none."""
-    last = last_shared([run for group in groups for run in group.runs])
+    last = last_shared(runs_of(groups))
     if last is None:
         return [math.nan] * len(groups)
     totals = [[total_tokens(_line(run, last)) for run in group.runs] for group in groups]
@@ -143,7 +137,7 @@ def token_excess(groups: Sequence[Group]) -> float:
     return max(means) / min(means) - 1 if means else 0.0
 
 
-def _rate_difference(a: Run, b: Run) -> Iterator[SpecProblem]:
+def rate_difference(a: Run, b: Run) -> Iterator[SpecProblem]:
     """The first step at which a's learning rate differs from b's at that step and at the steps around it."""
     # Iterations without an update, because no prompt had a gradient, are recorded with 0.
     rates = {or_nan(line.step): or_nan(line.learning_rate) for line in b.trained}
@@ -179,11 +173,6 @@ def evaluation_difference(a: Run, b: Run, last: int | None) -> Iterator[SpecProb
             f"in {evaluated.directory} but not in {unevaluated.directory}",
             f"more evaluations find a higher maximum; repeat one run with the other's spec.evaluation.{field}",
         )
-
-
-def _asked_steps(run: Run, iteration: int) -> int:
-    """Optimiser steps up to an iteration as configured."""
-    return iteration * run.job.spec.algorithm.updates_per_iteration
 
 
 def _line(run: Run, iteration: int) -> IterationRecord:

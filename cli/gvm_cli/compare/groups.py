@@ -25,10 +25,10 @@ class Group:
         """Seeds of the runs, in their order."""
         return tuple(run.job.spec.algorithm.seed for run in self.runs)
 
-    @property
-    def directories(self) -> str:
-        """Where the runs are, for error messages."""
-        return ", ".join(str(run.directory) for run in self.runs)
+
+def runs_of(groups: Sequence[Group]) -> list[Run]:
+    """The runs of all groups, in their order."""
+    return [run for group in groups for run in group.runs]
 
 
 def read_groups(arguments: Sequence[str], namespace: str | None = None) -> tuple[Group, ...]:

@@ -7,15 +7,15 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter
 
 from gvm_api.iteration import Metric
-from gvm_cli.compare.comparison import ITERATIONS, WALL_TIME, Comparison, Overlay, overlay, overlay_if_known
-from gvm_cli.compare.costs import COSTS, from_totals
+from gvm_cli.compare.comparison import ITERATIONS, WALL_TIME, Comparison, is_comparable_by, overlay
+from gvm_cli.compare.costs import COSTS, Spent, from_totals
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import FEWEST_SEEDS, mean_half
 from gvm_cli.compare.tables import METHOD, caption, result_table, run_table
 from gvm_cli.compare.verdicts import verdicts
 from gvm_cli.drawing.charts import in_percent, in_short, whole_numbers
 from gvm_cli.drawing.html import definitions, page, paragraph, plots, section, table
-from gvm_cli.drawing.plots import MUTED, SERIES, Plot, add_legend, finish_plots, new_figure
+from gvm_cli.drawing.plots import MUTED, SERIES, Plot, add_legend, finish_plot, new_figure
 from gvm_cli.records.figures import FORMATS, Table, total_samples
 
 _JUST_BEYOND = 1.02
@@ -41,21 +41,19 @@ def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Pl
         "(dots)."
     )
     cost, metric, subject = comparison.cost, comparison.metric, comparison.form.name.capitalize()
-    first = (
-        next(f"by_{name}" for name, kind in COSTS.items() if kind is cost),
-        f"{subject} by {cost.name}",
+    name = next(f"by_{name}" for name, kind in COSTS.items() if kind is cost)
+    about_first = (
         f"{about} {cost.meaning} It ends at the smallest total of any run. The dashed line is "
         f"{comparison.baseline}'s best mean up to there. It can lie above the curve, because seeds reach it at "
-        "different costs.",
-        _figure(groups, metric, comparison.by_cost, cost.name, comparison.best),
+        "different costs."
     )
-    others = [
-        (name, f"{subject} by {title}", f"{about} {remark}".strip(), _figure(groups, metric, shown, label))
-        for name, title, label, remark, spent in _FURTHER
-        if spent is not cost.spent
-        if (shown := (overlay_if_known if name in _MAY_BE_UNKNOWN else overlay)(groups, spent)) is not None
-    ]
-    return finish_plots(first, *others)
+    figure = _figure(groups, metric, cost.spent, cost.name, comparison.best)
+    drawn = [finish_plot(name, f"{subject} by {cost.name}", about_first, figure)]
+    for name, title, label, remark, spent in _FURTHER:
+        if spent is not cost.spent and (name not in _MAY_BE_UNKNOWN or is_comparable_by(groups, spent)):
+            figure = _figure(groups, metric, spent, label)
+            drawn.append(finish_plot(name, f"{subject} by {title}", f"{about} {remark}".strip(), figure))
+    return drawn
 
 
 def render(
@@ -89,8 +87,9 @@ def render(
     )
 
 
-def _figure(groups: Sequence[Group], metric: Metric, shown: Overlay, x_label: str, best: float | None = None) -> Figure:
+def _figure(groups: Sequence[Group], metric: Metric, spent: Spent, x_label: str, best: float | None = None) -> Figure:
     """The main figure is wide, and marks the baseline's best score."""
+    shown = overlay(groups, spent)
     figure, (axes,) = new_figure(x=x_label, y=FORMATS[metric].name, size="normal" if best is None else "wide")
     for place, (group, curves, (cost, score)) in enumerate(zip(groups, shown.curves, shown.points, strict=True)):
         colour = SERIES[place % len(SERIES)]
@@ -103,7 +102,6 @@ def _figure(groups: Sequence[Group], metric: Metric, shown: Overlay, x_label: st
     if best is not None:
         axes.axhline(best, color=MUTED, linewidth=1, linestyle="--")
     scores = np.concatenate([score[cost <= shown.x[-1] * _JUST_BEYOND] for cost, score in shown.points])
-    # One line per run, because bands over two seeds would hide everything.
     margin = 0.08 * max(float(np.ptp(scores)), 0.02)
     low, high = float(scores.min()) - margin, float(scores.max()) + margin
     if metric == "accuracy":

@@ -10,8 +10,8 @@ from numpy.typing import ArrayLike
 from scipy import stats  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_cli.records.curves import FloatArray, first_reach
+from gvm_runs.figures.intervals import LEVEL
 
-LEVEL = 0.95
 FEWEST_SEEDS = 3
 """With two seeds, a t interval is 13 times as wide as they are apart, and a bootstrap interval only repeats them."""
 ENOUGH_SEEDS = 5

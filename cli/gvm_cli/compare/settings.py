@@ -19,7 +19,10 @@ POLICY = "allocation.policy"
 _SEED = "algorithm.seed"
 _ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.", "algorithm.baseline")
 """How the budget is spent. The number of prompts that share it, replay and the baseline are part of that."""
-_SCORING = ("reward.", "evaluation.datasets")
+SCORING = ("reward.", "evaluation.datasets")
+"""What defines accuracy."""
+PROMPTS = ("dataset.", "model.", "environment.", "evaluation.datasets")
+"""What can decide which rows are trained on."""
 _MOST_NAMED, _LONGEST_NAME, _LONGEST_VALUE = 3, 56, 32
 
 
@@ -28,14 +31,9 @@ def training(run: Run) -> Settings:
     return {key: value for key, value in experiment(run).items() if not key.startswith(_ALLOCATION)}
 
 
-def scoring(run: Run) -> Settings:
-    """The part of `training` that defines accuracy."""
-    return _with_prefixes(experiment(run), _SCORING)
-
-
-def prompts(run: Run) -> Settings:
-    """The part of `training` that can decide which rows are trained on."""
-    return _with_prefixes(experiment(run), ("dataset.", "model.", "environment.", "evaluation.datasets"))
+def part(run: Run, prefixes: tuple[str, ...]) -> Settings:
+    """The settings of `experiment` whose paths begin with one of these."""
+    return {key: value for key, value in experiment(run).items() if key.startswith(prefixes)}
 
 
 def experiment(run: Run) -> Settings:
@@ -71,10 +69,6 @@ def _changed_in_mid_run(run: Run) -> dict[str, str]:
             before, now = (changes.as_in_job(value, quotes=False) for value in (change.before, change.now))
             courses[key] = f"{courses.get(key, before)} → {now} after {switch.after.last_iteration}"
     return courses
-
-
-def _with_prefixes(settings: Settings, prefixes: tuple[str, ...]) -> Settings:
-    return {key: value for key, value in settings.items() if key.startswith(prefixes)}
 
 
 def identity(settings: Settings) -> str:

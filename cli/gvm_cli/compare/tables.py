@@ -3,16 +3,19 @@
 import math
 from collections.abc import Mapping, Sequence
 
+import numpy as np
+
 from gvm_api.iteration import EvaluationScore, Metric
-from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
-from gvm_cli.compare.costs import COSTS, CostName, accounting_conflict
+from gvm_cli.compare.comparison import Comparison, Result, curve_of
+from gvm_cli.compare.costs import COSTS, CostName
 from gvm_cli.compare.differences import sft_remark, token_excess, token_means
-from gvm_cli.compare.groups import Group
+from gvm_cli.compare.groups import Group, runs_of
 from gvm_cli.compare.seed_statistics import FEWEST_SEEDS, Interval
 from gvm_cli.compare.verdicts import both_pairs, bounds, listed
 from gvm_cli.records.figures import FORMATS, MetricFormat, Table, total_samples, total_tokens
 from gvm_cli.records.run import Run
 from gvm_runs.figures.score_limits import limits_in_run, score_limits
+from gvm_runs.migrations import accounting_conflict
 
 _NEAR = 0.9
 """Share of an evaluation's cost from which an interpolated accuracy is close to the measured one."""
@@ -59,19 +62,19 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             "tokens."
         )
     notes += filter(None, [sft_remark(groups)])
-    runs = [run for group in groups for run in group.runs]
+    runs = runs_of(groups)
     notes += [f"The settings of {run.directory} changed {switch.text}." for run in runs for switch in run.switches]
-    if conflict := accounting_conflict(groups):
+    if conflict := accounting_conflict({run.directory: run.lines[-1] for run in runs}):
         notes.append(f"Priced tokens are not compared, because {conflict}.")
     baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}
     policies = {group.runs[0].job.spec.allocation.policy for group in groups}
     if len(set(baselines.values())) > 1 and len(policies) > 1:
         named = ", ".join(f"{label} {baseline}" for label, baseline in baselines.items())
         notes.append(f"The estimators differ too (spec.algorithm.baseline: {named}), so not all is due to allocation.")
-    first, *others = dict.fromkeys(name for group in groups for run in group.runs for name in run.evaluation_sets)
+    first, *others = dict.fromkeys(name for run in runs for name in run.evaluation_sets)
     if others:
         notes.append(f"Compared on {first} only, not on {', '.join(others)}.")
-    return notes + [remark for group in groups for run in group.runs if (remark := _incomplete_remark(run))]
+    return notes + [remark for run in runs if (remark := _incomplete_remark(run))]
 
 
 def limit_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:
@@ -92,7 +95,7 @@ def limit_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:
 
 
 def _nearest_score(run: Run, comparison: Comparison) -> tuple[int, EvaluationScore]:
-    costs = costs_of_evaluations(run, comparison.evaluation_set, comparison.cost.spent)
+    costs, _ = curve_of(run, comparison.cost.spent)
     line, score, _ = run.curve(comparison.evaluation_set)[abs(costs - comparison.limit).argmin()]
     return line.iteration, score
 
@@ -100,8 +103,8 @@ def _nearest_score(run: Run, comparison: Comparison) -> tuple[int, EvaluationSco
 def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:
     """A remark on each run whose accuracy is read off the line from its first evaluation to a much later second."""
     notes = []
-    for run in (run for group in groups for run in group.runs):
-        costs = costs_of_evaluations(run, comparison.evaluation_set, comparison.cost.spent)[:2]
+    for run in runs_of(groups):
+        costs = curve_of(run, comparison.cost.spent)[0][:2]
         if costs[0] < comparison.limit < _NEAR * costs[-1]:
             notes.append(
                 f"{run.directory} was not evaluated between {costs[0]:,.0f} and {costs[-1]:,.0f} "
@@ -177,28 +180,16 @@ def caption(comparison: Comparison) -> str:
 
 def run_table(groups: Sequence[Group], comparison: Comparison) -> Table:
     """Header and one row per run."""
-    equal = f"at equal {comparison.cost.unit}"
+    equal, form = f"at equal {comparison.cost.unit}", comparison.form
     rows: Table = [("run", "group", "policy", "seed", equal, "at the end", "iterations", "samples", "tokens")]
-    for group, curves in zip(groups, comparison.by_cost.curves, strict=True):
-        for run, seed, score in zip(group.runs, group.seeds, curves[:, -1], strict=True):
-            rows.append(_run_row(run, group.label, seed, float(score), comparison))
+    for group in groups:
+        for run, seed in zip(group.runs, group.seeds, strict=True):
+            costs, scores = curve_of(run, comparison.cost.spent, comparison.metric)
+            at_limit = _mark(comparison.limit not in costs) + form.value(np.interp(comparison.limit, costs, scores))
+            last, policy = run.lines[-1], run.job.spec.allocation.policy
+            totals = (f"{total:,}" for total in (last.iteration, total_samples(last), total_tokens(last)))
+            rows.append((str(run.directory), group.label, policy, str(seed), at_limit, form.value(scores[-1]), *totals))
     return rows
-
-
-def _run_row(run: Run, label: str, seed: int, score: float, comparison: Comparison) -> tuple[str, ...]:
-    last, name = run.lines[-1], comparison.evaluation_set
-    at_end = run.curve(name, comparison.metric)[-1][2]
-    return (
-        str(run.directory),
-        label,
-        run.job.spec.allocation.policy,
-        str(seed),
-        _mark(is_interpolated(run, name, comparison.cost.spent, comparison.limit)) + comparison.form.value(score),
-        comparison.form.value(at_end),
-        f"{last.iteration:,}",
-        f"{total_samples(last):,}",
-        f"{total_tokens(last):,}",
-    )
 
 
 def _mark(is_between: bool) -> str:

@@ -1,17 +1,17 @@
-"""Draws curves as lines or as a stack."""
+"""Draws the curves of a chart as lines or as a stack."""
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, MaxNLocator, NullLocator
 
 from gvm_api.wording import compact
-from gvm_cli.drawing.plots import MUTED, SERIES
-from gvm_cli.records.curves import FloatArray
+from gvm_cli.drawing.plots import INK, MUTED, SERIES, add_legend
 from gvm_cli.terminal import printable
 from gvm_runs.display.curves import Curve
-from gvm_runs.display.series import Scale
+from gvm_runs.display.series import Chart, Scale
 
 _DASHES = ("-", "--", ":")
 _MOST_DOTS = 40
@@ -19,21 +19,40 @@ _MOST_DOTS = 40
 _LONGEST_LABEL = 48
 
 
-def draw_lines(axes: Axes, curves: Sequence[Curve]) -> None:
+def draw_chart(axes: Axes, chart: Chart, curves: Sequence[Curve]) -> None:
+    """The curves of a chart, with its legend and axes."""
+    if chart.is_stacked:
+        _draw_stack(axes, curves)
+    else:
+        _draw_lines(axes, curves)
+    if chart.reference:
+        axes.axhline(1, color=INK, linewidth=1, linestyle="--", label=chart.reference)
+    is_named = any("*" in series.key for series in chart.series)
+    if len(curves) > 1 or is_named or chart.is_stacked or chart.reference:
+        add_legend(axes)
+    _scale_axes(axes, chart.scale)
+    axes.set_xlabel(chart.by)
+    if chart.by == "generated tokens":
+        axes.xaxis.set_major_locator(whole_numbers(6))
+        axes.xaxis.set_major_formatter(in_short())
+
+
+def _draw_lines(axes: Axes, curves: Sequence[Curve]) -> None:
     """A line for each curve. When the colours run out, they are used again with other dashes."""
     for index, curve in enumerate(curves):
         colour, label = _colour(curve, index), _legend_label(curve.label)
         if curve.intervals:
             low, high = np.array(curve.intervals, dtype=float).T
             axes.fill_between(curve.x, low, high, color=colour, alpha=0.18, linewidth=0)
-        dashes = ":" if curve.style == "dotted" else _DASHES[index // len(SERIES) % len(_DASHES)]
+        dashes = ":" if curve.series.style == "dotted" else _DASHES[index // len(SERIES) % len(_DASHES)]
         marker = "o" if len(curve.x) <= _MOST_DOTS else None
         axes.plot(curve.x, curve.y, color=colour, linestyle=dashes, marker=marker, markersize=3, label=label)
 
 
-def draw_stack(axes: Axes, parts: Sequence[Curve]) -> None:
+def _draw_stack(axes: Axes, parts: Sequence[Curve]) -> None:
     """A bar per iteration with its parts stacked in the given order. Parts that are always 0 are left out."""
-    edges, below = _bar_edges(parts[0].x), np.zeros(len(parts[0].x))
+    x, below = parts[0].x, np.zeros(len(parts[0].x))
+    edges = [x[0] - 0.5, *((left + right) / 2 for left, right in pairwise(x)), x[-1] + 0.5]
     for index, part in enumerate(parts):
         if np.nansum(part.y) > 0:
             top, colour = below + np.nan_to_num(part.y), _colour(part, index)
@@ -42,7 +61,7 @@ def draw_stack(axes: Axes, parts: Sequence[Curve]) -> None:
 
 
 def _colour(curve: Curve, index: int) -> str:
-    return SERIES[index % len(SERIES)] if curve.colour is None else (*SERIES, MUTED)[curve.colour]
+    return SERIES[index % len(SERIES)] if curve.series.colour is None else (*SERIES, MUTED)[curve.series.colour]
 
 
 def _legend_label(label: str) -> str:
@@ -51,7 +70,7 @@ def _legend_label(label: str) -> str:
     return f" {label}" if label.startswith("_") else label
 
 
-def scale_axes(axes: Axes, scale: Scale) -> None:
+def _scale_axes(axes: Axes, scale: Scale) -> None:
     """Whole iterations on the x-axis, and margins that fit the scale."""
     axes.xaxis.set_major_locator(whole_numbers())
     if scale not in ("free", "percent", "ratio"):
@@ -86,10 +105,3 @@ def in_percent() -> FuncFormatter:
 def in_short() -> FuncFormatter:
     """Writes 20.0k for 20000."""
     return FuncFormatter(lambda value, _: compact(value))
-
-
-def _bar_edges(iterations: Sequence[int]) -> FloatArray:
-    """Edges of the bars of iterations: halfway between neighbours."""
-    centres = np.array(iterations, dtype=float)
-    between = (centres[1:] + centres[:-1]) / 2
-    return np.concatenate([[centres[0] - 0.5], between, [centres[-1] + 0.5]])

@@ -8,7 +8,7 @@ reader's light or dark mode.
 import io
 import re
 import textwrap
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -34,9 +34,6 @@ SERIES = tuple(_SERIES)
 """Colours of series, in order of use. They can be told apart with the common colour-vision deficiencies."""
 _DARK = {INK: "#ececef", MUTED: "#a8a8b0", GRID: "#3b3b42"} | _SERIES
 """The colour that replaces each one in dark mode."""
-
-Draft = tuple[str, str, str, Figure]
-"""A plot's name, title, caption and figure."""
 
 Size = Literal["small", "normal", "wide"]
 _INCHES: Mapping[Size, tuple[float, float]] = {"small": (3.5, 2.4), "normal": (4.7, 2.9), "wide": (5.8, 3.3)}
@@ -102,36 +99,23 @@ def add_legend(axes: Axes) -> None:
     """A legend above the plot, so that it never covers a curve."""
     with mpl.rc_context(_STYLE):
         handles, labels = axes.get_legend_handles_labels()
-        room = int((_width(axes) - _HANDLE_INCHES) / _CHARACTER_INCHES)  # a wider legend would squeeze the plot
-        num_columns, labels = _legend_columns(labels, _width(axes)), [textwrap.fill(label, room) for label in labels]
+        figure = axes.get_figure(root=True)
+        assert figure is not None
+        inches = float(figure.get_size_inches()[0]) / len(figure.axes) - _MARGIN_INCHES
+        widths = [_HANDLE_INCHES + _CHARACTER_INCHES * len(label) for label in labels]
+        # One row if all entries fit, otherwise columns that are as wide as the longest entry.
+        num_columns = len(labels) if sum(widths) <= inches else max(1, int(inches / max(widths)))
+        room = int((inches - _HANDLE_INCHES) / _CHARACTER_INCHES)  # a wider legend would squeeze the plot
+        labels = [textwrap.fill(label, room) for label in labels]
         axes.legend(handles, labels, loc="lower left", bbox_to_anchor=(-0.1, 1), ncols=num_columns)
 
 
-def _width(axes: Axes) -> float:
-    """Width of a plot without everything to its left, in inches."""
-    figure = axes.get_figure(root=True)
-    assert figure is not None
-    return float(figure.get_size_inches()[0]) / len(figure.axes) - _MARGIN_INCHES
-
-
-def _legend_columns(labels: Sequence[str], inches: float) -> int:
-    """One row if all entries fit, otherwise columns that are as wide as the longest entry."""
-    widths = [_HANDLE_INCHES + _CHARACTER_INCHES * len(label) for label in labels]
-    return len(labels) if sum(widths) <= inches else max(1, int(inches / max(widths)))
-
-
-def finish_plots(*drafts: Draft) -> list[Plot]:
-    """Render drafts as SVG and PNG.
-
-    The figures must not be changed afterwards.
-    """
-    plots = []
-    for name, title, caption, figure in drafts:
-        svg = to_svg(figure)
-        # Keep the layout, because calculating it again would take as long as drawing.
-        figure.set_layout_engine(None)  # with "none", savefig would still draw twice
-        plots.append(Plot(name=name, title=title, caption=caption, svg=svg, png=to_png(figure)))
-    return plots
+def finish_plot(name: str, title: str, caption: str, figure: Figure) -> Plot:
+    """Render a figure as SVG and PNG. It must not be changed afterwards."""
+    svg = to_svg(figure)
+    # Keep the layout, because calculating it again would take as long as drawing.
+    figure.set_layout_engine(None)  # with "none", savefig would still draw twice
+    return Plot(name=name, title=title, caption=caption, svg=svg, png=to_png(figure))
 
 
 def to_svg(figure: Figure) -> str:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_cli.records.run import Run
+from gvm_runs.figures.stages import seconds_of
 
 _LATEST = 20
 _MOST_SLOWER, _LEAST_SAVED = 0.1, 0.1
@@ -34,7 +35,7 @@ def advice(run: Run) -> str:
     if not lines or spec.rollout.colocate:
         return ""
     now = Size(lines[-1].num_servers or 1, spec.learner.replicas, spec.learner.processes_per_node)
-    measured = sum(_stage_seconds(line, "total") for line in lines)
+    measured = sum(seconds_of(line, "total") for line in lines)
 
     def relative(size: Size) -> tuple[float, float, Size]:
         time = sum(seconds_with(line, spec, now, size) for line in lines) / measured
@@ -55,7 +56,7 @@ def advice(run: Run) -> str:
 
 def seconds_with(line: IterationRecord, spec: JobSpec, now: Size, size: Size) -> float:
     """How long an iteration that ran with `now` would take with `size`."""
-    total = _stage_seconds(line, "total")
+    total = seconds_of(line, "total")
     sampling = max(1e-9, server_seconds(line))
     used = min(sampling, (1 - (line.unused_rollout or 0.0)) * total)
     training = learner_seconds(line)
@@ -64,7 +65,7 @@ def seconds_with(line: IterationRecord, spec: JobSpec, now: Size, size: Size) ->
         servers = sampling + used * (now.num_servers / size.num_servers - 1)
         learner = training * now.num_nodes * now.per_node / (size.num_nodes * size.per_node)
         alongside = (
-            servers * max(0.0, 1 - _stage_seconds(line, "evaluate") / sampling) if spec.algorithm.max_staleness else 0.0
+            servers * max(0.0, 1 - seconds_of(line, "evaluate") / sampling) if spec.algorithm.max_staleness else 0.0
         )
         return servers + learner - min(alongside, learner)
 
@@ -73,12 +74,12 @@ def seconds_with(line: IterationRecord, spec: JobSpec, now: Size, size: Size) ->
 
 def server_seconds(line: IterationRecord) -> float:
     """The time in which an iteration's servers sampled, also alongside the learner and for an evaluation."""
-    return (1 - (line.idle_rollout or 0.0)) * _stage_seconds(line, "total") - _stage_seconds(line, "sync")
+    return (1 - (line.idle_rollout or 0.0)) * seconds_of(line, "total") - seconds_of(line, "sync")
 
 
 def learner_seconds(line: IterationRecord) -> float:
     """The time of an iteration's passes through the learner's model."""
-    return _stage_seconds(line, "grad_norms") + _stage_seconds(line, "score") + _stage_seconds(line, "train")
+    return seconds_of(line, "grad_norms") + seconds_of(line, "score") + seconds_of(line, "train")
 
 
 def steady_records(run: Run) -> list[IterationRecord]:
@@ -93,7 +94,7 @@ def _comparable_records(run: Run) -> list[IterationRecord]:
     """The latest iterations with today's servers. By then gvm_auto trains on more of its samples than at first."""
     lines = [line for line in steady_records(run) if line.unused_rollout is not None]
     return [
-        line for line in lines[-_LATEST:] if line.num_servers == lines[-1].num_servers and _stage_seconds(line, "total")
+        line for line in lines[-_LATEST:] if line.num_servers == lines[-1].num_servers and seconds_of(line, "total")
     ]
 
 
@@ -111,7 +112,3 @@ def _sizes(spec: JobSpec, now: Size) -> Iterator[Size]:
 
 def _num_devices(spec: JobSpec, size: Size) -> int:
     return size.num_servers * max(1, spec.rollout.resources.num_gpus) + size.num_nodes * size.per_node
-
-
-def _stage_seconds(line: IterationRecord, stage: str) -> float:
-    return line.stage_seconds(stage) or 0.0

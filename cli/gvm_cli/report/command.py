@@ -70,7 +70,7 @@ def _write(location: Location, output: Path | None) -> Path:
     data = ChartData(run.lines)
     drawn = {section: plots.section_plots(run, data, section) for section in get_args(Section)}
     if samples and (rewards := newest_rewards(run_dir, iteration := samples[0]["iteration"])):
-        drawn["convergence"] += plots.reward_plot(rewards, iteration)
+        drawn["convergence"].append(plots.reward_plot(rewards, iteration))
     path = output or files.report
     # With --output nothing is written to the run directory, which may be read-only.
     folder = run_dir / "plots" if output is None else path.with_name(f"{path.stem}-plots")

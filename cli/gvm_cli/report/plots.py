@@ -4,16 +4,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
-from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from gvm_cli.drawing.charts import draw_lines, draw_stack, in_short, scale_axes, whole_numbers
-from gvm_cli.drawing.plots import INK, SERIES, Plot, add_legend, finish_plots, new_figure
+from gvm_cli.drawing.charts import draw_chart, whole_numbers
+from gvm_cli.drawing.plots import SERIES, Plot, finish_plot, new_figure
 from gvm_cli.records.run import Run
 from gvm_runs.display.charts import ACCURACY, CHARTS, HELD_OUT_REWARD, REWARDS
-from gvm_runs.display.curves import ChartData, Curve
-from gvm_runs.display.series import Chart, Section
-from gvm_runs.display.traits import policy_traits
+from gvm_runs.display.curves import ChartData
+from gvm_runs.display.series import Section, policy_traits
 from gvm_runs.figures.histogram import Bars
 
 
@@ -27,20 +25,20 @@ def section_plots(run: Run, data: ChartData, section: Section) -> list[Plot]:
         if not curves or (chart.is_stacked and not np.nansum([part.y for part in curves])):
             continue
         figure, (axes,) = new_figure(y=chart.unit, size="small" if section in ("convergence", "health") else "normal")
-        _draw(axes, chart, curves)
-        caption = " ".join([chart.caption, *(curve.remark for curve in curves if curve.remark)])
-        plots += finish_plots((chart.in_report, chart.title, caption, figure))
+        draw_chart(axes, chart, curves)
+        caption = " ".join([chart.caption, *(curve.series.remark for curve in curves if curve.series.remark)])
+        plots.append(finish_plot(chart.in_report, chart.title, caption, figure))
     return plots
 
 
-def reward_plot(histogram: Sequence[tuple[str, int]], iteration: int) -> list[Plot]:
+def reward_plot(histogram: Sequence[tuple[str, int]], iteration: int) -> Plot:
     """The `reward_histogram` of an iteration."""
     figure, (axes,) = new_figure(x=REWARDS.x, y=REWARDS.y, size="small")
     labels, counts = zip(*histogram, strict=True)
     bars = Bars.of(labels)
     axes.bar(bars.centres, counts, width=0.9 * bars.width, color=SERIES[0])
     axes.yaxis.set_major_locator(whole_numbers())
-    return finish_plots(("reward_histogram", f"{REWARDS.title}, iteration {iteration:,}", REWARDS.caption, figure))
+    return finish_plot("reward_histogram", f"{REWARDS.title}, iteration {iteration:,}", REWARDS.caption, figure)
 
 
 def convergence(run: Run, data: ChartData) -> Figure | None:
@@ -50,22 +48,5 @@ def convergence(run: Run, data: ChartData) -> Figure | None:
         return None
     figure, both_axes = new_figure(y=chart.unit, columns=2)
     for axes, shown in zip(both_axes, (chart, replace(chart, by="generated tokens")), strict=True):
-        _draw(axes, shown, data.curves(shown))
+        draw_chart(axes, shown, data.curves(shown))
     return figure
-
-
-def _draw(axes: Axes, chart: Chart, curves: Sequence[Curve]) -> None:
-    if chart.is_stacked:
-        draw_stack(axes, curves)
-    else:
-        draw_lines(axes, curves)
-    if chart.reference:
-        axes.axhline(1, color=INK, linewidth=1, linestyle="--", label=chart.reference)
-    is_named = any("*" in series.key for series in chart.series)
-    if len(curves) > 1 or is_named or chart.is_stacked or chart.reference:
-        add_legend(axes)
-    scale_axes(axes, chart.scale)
-    axes.set_xlabel(chart.by)
-    if chart.by == "generated tokens":
-        axes.xaxis.set_major_locator(whole_numbers(6))
-        axes.xaxis.set_major_formatter(in_short())

@@ -6,6 +6,7 @@ from gvm_api.iteration import IterationRecord, Work
 from gvm_api.spec import JobSpec
 from gvm_cli.records.run import Run
 from gvm_cli.report.balance import learner_seconds, server_seconds, steady_records
+from gvm_runs.figures.stages import seconds_of
 
 _FAR_OFF = 2.0
 _HIGHEST_PRICE = 1000.0
@@ -46,7 +47,7 @@ def measured_prices(lines: list[IterationRecord], spec: JobSpec, assumed: Prices
     num_forward = work.predicted + work.scored + 2 * work.measured + work.teacher_scaled
     num_forward += num_passes * (work.trained + work.replayed)
     of_servers = max(1, spec.rollout.resources.num_gpus) * sum(
-        (line.num_servers or spec.rollout.replicas) * (server_seconds(line) - (line.stage_seconds("evaluate") or 0.0))
+        (line.num_servers or spec.rollout.replicas) * (server_seconds(line) - seconds_of(line, "evaluate"))
         for line in lines
     )
     of_learner = spec.learner.replicas * spec.learner.processes_per_node * sum(map(learner_seconds, lines))

@@ -14,6 +14,7 @@ from gvm_cli.records.figures import (
 )
 from gvm_cli.records.run import Run, or_nan
 from gvm_runs.display.before_and_after import BeforeAndAfter
+from gvm_runs.display.summary import or_dash
 from gvm_runs.figures.derived import has_estimated_reward, reward_curve
 from gvm_runs.figures.evaluations import since_code_change
 from gvm_runs.figures.intervals import score_estimate
@@ -107,6 +108,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
         scored, change = run.curve(name, metric), _change(compared.get(name), metric, with_verdict=False)
         (since, first, _), (_, last, _) = scored[0], scored[-1]
         best_line, _, best = max(reversed(scored), key=lambda point: point[2])
+        samples_each = last.num_samples / last.num_prompts if last.num_rows and last.num_prompts else last.samples
         table.append(
             (
                 f"{name}, {last.label(metric)}" if run.is_graded else name,
@@ -114,13 +116,13 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
                 *((_result(last, metric), change) if len(scored) > 1 else ("–", "–")),
                 FORMATS[metric].value(best),
                 f"{best_line.iteration:,}",
-                _count(last.num_prompts),
-                _count(last.num_samples / last.num_prompts if last.num_rows and last.num_prompts else last.samples),
+                or_dash(last.num_prompts, ",.0f"),
+                or_dash(samples_each, ",.0f"),
             )
         )
         for k, chance in (last.pass_at or {}).items() if metric == "accuracy" else ():
             before = (first.pass_at or {}).get(k)
-            shares = ("–" if rate is None else f"{rate:.1%}" for rate in (before, chance if len(scored) > 1 else None))
+            shares = (or_dash(rate, ".1%") for rate in (before, chance if len(scored) > 1 else None))
             table.append((f"{name} pass@{k}", *shares, *[""] * 5))
     return table
 
@@ -145,7 +147,3 @@ def _result(score: EvaluationScore, metric: Metric) -> str:
         return "–"
     form, estimate = FORMATS[metric], score_estimate(score, metric)
     return form.value(value) + (f" ({form.interval(estimate.low, estimate.high)})" if estimate else "")
-
-
-def _count(value: float | None) -> str:
-    return "–" if value is None else f"{value:,.0f}"

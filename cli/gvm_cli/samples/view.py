@@ -1,20 +1,26 @@
 """A sample as text for the terminal, or as a line of JSON. Pure."""
 
+import base64
+import io
 import json
 import re
 from collections.abc import Sequence
-from typing import Any
 
 from rich.text import Text
 
 from gvm_api.wording import counted
 from gvm_cli.records.sample_query import Row
 from gvm_cli.records.samples import scores_of, texts_of
-from gvm_cli.samples.pictures import picture
 from gvm_cli.terminal import printable
+from gvm_runs.display.summary import or_dash
 
 _STYLES = {"accepted": "bold green", "rejected": "bold red", "timeout": "bold yellow", "error": "bold yellow"}
 _LABEL_COLUMNS = 12
+_INDENT = " " * (2 + _LABEL_COLUMNS)
+_PICTURE_SIZE = (32, 32)
+"""Pixels, of which a character has two."""
+_SHADES = "@%#*+=-:. "
+"""From dark to light."""
 # JSON only escapes characters below U+0020.
 _CONTROL = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
@@ -30,7 +36,7 @@ def sample_text(row: Row, *, has_colours: bool = False) -> Text:
     """
     stage = "pilot sample" if row.get("stage") == "pilot" else "sample"
     number = "–" if row.get("index") is None else row["index"] + 1
-    place = f"  iteration {_format_or_dash(row.get('iteration'))}  {stage} {number}  "
+    place = f"  iteration {or_dash(row.get('iteration'))}  {stage} {number}  "
     shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"  {_length(row)}\n")
     if scores := scores_of(row):
         shown.append(f"  {printable('  '.join(scores))}\n")
@@ -64,13 +70,35 @@ def _images(row: Row, has_colours: bool) -> Text:
     shown = Text()
     for number, image in enumerate(row.get("images") or (), start=1):
         shown.append_text(_labelled_text("image", image["name"] or f"number {number} of the row", _LABEL_COLUMNS))
-        shown.append_text(picture(image["thumbnail"], indent=2 + _LABEL_COLUMNS, has_colours=has_colours))
+        shown.append_text(_picture(image["thumbnail"], has_colours))
+    return shown
+
+
+def _picture(thumbnail: str, has_colours: bool) -> Text:
+    """The lines of a JPEG file in base64: half blocks in two colours, or else characters of about its darkness."""
+    import numpy as np
+    from PIL import Image
+
+    try:
+        image = Image.open(io.BytesIO(base64.b64decode(thumbnail)), formats=["JPEG"]).convert("RGB")
+    except OSError, ValueError, Image.DecompressionBombError:
+        return Text(f"{_INDENT}(damaged)\n")
+    image.thumbnail(_PICTURE_SIZE)
+    pixels, shown = np.asarray(image), Text()
+    for at in range(0, len(pixels), 2):
+        shown.append(_INDENT)
+        for pair in pixels[at : at + 2].swapaxes(0, 1):
+            if has_colours:
+                shown.append("▀", f"#{pair[0].tobytes().hex()} on #{pair[-1].tobytes().hex()}")
+            else:
+                shown.append(_SHADES[int(pair.mean()) * len(_SHADES) // 256])
+        shown.append("\n")
     return shown
 
 
 def _result(row: Row) -> Text:
     outcome = row.get("outcome") or "not judged"
-    return Text.assemble((outcome, _STYLES.get(outcome, "")), f"  reward {_format_or_dash(row.get('reward'), 'g')}")
+    return Text.assemble((outcome, _STYLES.get(outcome, "")), f"  reward {or_dash(row.get('reward'), 'g')}")
 
 
 def _length(row: Row) -> str:
@@ -96,7 +124,3 @@ def _labelled_text(label: str, value: str, width: int) -> Text:
     if len(lines) == 1:
         return Text.assemble((f"  {label:<{width}}", "dim"), lines[0], "\n")
     return Text.assemble((f"  {label}\n", "dim"), *(Text.assemble(("  | ", "dim"), line, "\n") for line in lines))
-
-
-def _format_or_dash(value: Any, form: str = "") -> str:
-    return "–" if value is None else format(value, form)

@@ -4,6 +4,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from operator import itemgetter
 from typing import Any
 
 from pydantic import ValidationError
@@ -14,9 +15,11 @@ from rich.text import Text
 from gvm_api import names
 from gvm_api.base import Manifest
 from gvm_api.status import JobStatus
+from gvm_api.wording import MISSING
 from gvm_cli.status.hints import is_bad, next_steps
 from gvm_operator.decision.conditions import HEALTH, LEARNING, find
 from gvm_operator.decision.observed import time_of
+from gvm_runs.display.summary import or_dash
 
 _ROOM_FOR_MESSAGES = 150
 """Terminal width from which the table includes messages."""
@@ -24,7 +27,6 @@ _ROOM_FOR_ALL, _LEFT_OUT = 120, ("ALLOC", "RESTARTS")
 """Terminal width below which some facts are only shown in the detailed view."""
 _PHASE_STYLES = {"Running": "green", "Succeeded": "green", "Failed": "red"}
 _NUM_EVENTS = 10
-_UNKNOWN = "–"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -37,10 +39,8 @@ class View:
     remark: str = ""
     """What could not be read."""
 
-    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        yield self.shown
-        if self.remark:
-            yield Text(self.remark, style="red")
+    def __rich__(self) -> RenderableType:
+        return Group(self.shown, Text(self.remark, style="red")) if self.remark else self.shown
 
     def as_json(self) -> str:
         """One line. `remark` explains what could not be read."""
@@ -72,8 +72,8 @@ class _Jobs:
         left_out += [] if self.shows_namespace else ["NAMESPACE"]
         left_out += _LEFT_OUT if options.max_width < _ROOM_FOR_ALL else ()
         rows = [_row(job, read_status(job), self.now) for job in self.jobs]
-        left_out += ["REWARD"] if all(row["REWARD"].plain in (_UNKNOWN, row["ACCURACY"].plain) for row in rows) else []
-        if "REWARD" not in left_out and all(row["ACCURACY"].plain == _UNKNOWN for row in rows):
+        left_out += ["REWARD"] if all(row["REWARD"].plain in (MISSING, row["ACCURACY"].plain) for row in rows) else []
+        if "REWARD" not in left_out and all(row["ACCURACY"].plain == MISSING for row in rows):
             left_out.append("ACCURACY")
         columns = [column for column in rows[0] if column not in left_out]
         shown = _table(*columns)
@@ -91,7 +91,7 @@ class _Jobs:
 
 def detail(job: Manifest, events: Sequence[Manifest], now: datetime) -> View:
     """One job with roles, conditions, events, checkpoints and next steps."""
-    status, recent = read_status(job), sorted(events, key=_last_seen)[-_NUM_EVENTS:]
+    status, recent = read_status(job), sorted(map(_event, events), key=itemgetter("lastTimestamp"))[-_NUM_EVENTS:]
     steps, progress = list(next_steps(job, status, now)), status.progress
     parts: list[RenderableType] = [*_head(job, status, now), Text(), _roles(status)]
     parts += [Text(), _conditions(status, now)] if status.conditions else []
@@ -104,7 +104,7 @@ def detail(job: Manifest, events: Sequence[Manifest], now: datetime) -> View:
         parts.append(Text(f"model        iteration {model.iteration}" + (f", {model.scores}" if model.scores else "")))
     if steps:
         parts += [Text("\nnext", style="bold"), *(Text(f"  {step}") for step in steps)]
-    data = _as_dict(job, status) | {"events": [_event(e) for e in recent], "next": steps}
+    data = _as_dict(job, status) | {"events": recent, "next": steps}
     return View(shown=Group(*parts), data=data)
 
 
@@ -124,12 +124,12 @@ def _row(job: Manifest, status: JobStatus, now: datetime) -> dict[str, Text]:
         "NAMESPACE": Text(metadata["namespace"]),
         "NAME": Text(metadata["name"]),
         "PHASE": _phase(status),
-        "ITER": Text(status.progress.summary or _UNKNOWN),
-        "ACCURACY": Text(_number(status.progress.accuracy, ".3f")),
-        "REWARD": Text(_number(reward.mean if reward else None, ".3f")),
-        "ROLLOUT": Text(status.role(names.ROLLOUT).summary or _UNKNOWN),
-        "ALLOC": Text(status.role(names.ALLOCATOR).summary or _UNKNOWN),
-        "LEARNER": Text(status.role(names.LEARNER).summary or _UNKNOWN),
+        "ITER": Text(status.progress.summary or MISSING),
+        "ACCURACY": Text(or_dash(status.progress.accuracy, ".3f")),
+        "REWARD": Text(or_dash(reward.mean if reward else None, ".3f")),
+        "ROLLOUT": Text(status.role(names.ROLLOUT).summary or MISSING),
+        "ALLOC": Text(status.role(names.ALLOCATOR).summary or MISSING),
+        "LEARNER": Text(status.role(names.LEARNER).summary or MISSING),
         "RESTARTS": Text(str(status.restarts)),
         "AGE": Text(_age(metadata.get("creationTimestamp"), now)),
         # Each job is one line, however long its message.
@@ -143,10 +143,10 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     title.append(f"  {_age(metadata.get('creationTimestamp'), now)} old")
     has_verdicts = status.progress.accuracy is not None or status.progress.eval_reward is None
     figures = {
-        "iteration": status.progress.summary or _UNKNOWN,
-        **({"accuracy": _number(status.progress.accuracy, ".3f")} if has_verdicts else {}),
+        "iteration": status.progress.summary or MISSING,
+        **({"accuracy": or_dash(status.progress.accuracy, ".3f")} if has_verdicts else {}),
         **({"held-out mean reward": status.progress.eval_reward.text} if status.progress.eval_reward else {}),
-        "samples/s": _number(status.progress.samples_per_second, ".0f"),
+        "samples/s": or_dash(status.progress.samples_per_second, ".0f"),
         "restarts": str(status.restarts),
     }
     lines = [
@@ -165,7 +165,7 @@ def _roles(status: JobStatus) -> Table:
     shown = _table("ROLE", "READY", "FAILED")
     for role in names.ROLES:
         counts = status.role(role)
-        shown.add_row(role, counts.summary or _UNKNOWN, str(counts.failed))
+        shown.add_row(role, counts.summary or MISSING, str(counts.failed))
     return shown
 
 
@@ -180,9 +180,9 @@ def _conditions(status: JobStatus, now: datetime) -> Table:
     return shown
 
 
-def _events(events: Sequence[Manifest], now: datetime) -> Table:
+def _events(events: Sequence[dict[str, Any]], now: datetime) -> Table:
     shown = _table("LAST SEEN", "TYPE", "EVENT", "COUNT", "MESSAGE")
-    for event in map(_event, events):
+    for event in events:
         style = "red" if event["type"] == "Warning" else ""
         last_seen, count = _age(event["lastTimestamp"], now), str(event["count"])
         shown.add_row(last_seen, Text(event["type"], style=style), event["reason"], count, Text(event["message"]))
@@ -191,11 +191,8 @@ def _events(events: Sequence[Manifest], now: datetime) -> Table:
 
 def _event(event: Manifest) -> dict[str, Any]:
     texts = {key: event.get(key) or "" for key in ("type", "reason", "message")}
-    return {**texts, "count": event.get("count") or 1, "lastTimestamp": _last_seen(event)}
-
-
-def _last_seen(event: Manifest) -> str:
-    return event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp") or ""
+    last_seen = event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp") or ""
+    return {**texts, "count": event.get("count") or 1, "lastTimestamp": last_seen}
 
 
 def _as_dict(job: Manifest, status: JobStatus) -> dict[str, Any]:
@@ -215,15 +212,11 @@ def _phase(status: JobStatus) -> Text:
     return Text(status.heading, style=_PHASE_STYLES.get(status.heading, "yellow"))
 
 
-def _number(value: float | None, form: str) -> str:
-    return _UNKNOWN if value is None else f"{value:{form}}"
-
-
 def _age(timestamp: str | None, now: datetime) -> str:
     """A duration in kubectl's format: 45s, 17m, 5h, 3d."""
     moment = time_of(timestamp)
     if moment is None:
-        return _UNKNOWN
+        return MISSING
     seconds = max(timedelta(), now - moment) // timedelta(seconds=1)
     for unit, length, most in (("s", 1, 120), ("m", 60, 7200), ("h", 3600, 172_800)):
         if seconds < most:

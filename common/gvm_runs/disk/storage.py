@@ -34,10 +34,7 @@ class StorageError(OSError):
 def writing(path: Path, *, needed_bytes: int | None = None, remedy: str = FEWER_CHECKPOINTS) -> Iterator[None]:
     """Explain failures of the code in the block, which writes `path`, a file or directory in an existing directory.
 
-    Args:
-        path: the file or directory that is written.
-        needed_bytes: its size, if known.
-        remedy: what helps if the disk is full, besides deleting other files.
+    `needed_bytes` is its size, if known. `remedy` says what helps if the disk is full, besides deleting other files.
 
     Raises:
         StorageError: replaces an OSError, or a library's own error if the disk is full.

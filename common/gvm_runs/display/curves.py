@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from gvm_api.iteration import IterationRecord
-from gvm_runs.display.series import Chart, Series, Style
+from gvm_runs.display.series import Chart, Series
 from gvm_runs.figures.derived import derive
 from gvm_runs.figures.evaluations import scores_of, since_code_change, superseded, values_of
 from gvm_runs.figures.variance import RECENT_ITERATIONS
@@ -19,15 +19,12 @@ Names = tuple[str, ...]
 class Curve:
     """One line of a chart, or one part of a stack. NaN stands for what was not measured."""
 
+    series: Series
     label: str
     x: Sequence[int]
     y: Sequence[float]
     intervals: Sequence[Sequence[float]] = ()
     """The two ends for each point, or none at all."""
-
-    style: Style = "solid"
-    colour: int | None = None
-    remark: str = ""
 
 
 class ChartData:
@@ -71,13 +68,11 @@ def _curves(chart: Chart, series: Series, records: Sequence[Mapping[str, Any]]) 
         shown = [row for row in rows if names in row[1]] if chart.is_of_evaluations else rows
         intervals = [_find(record, series.interval) for record, _ in shown] if series.interval else []
         yield Curve(
+            series=series,
             label=series.label.format(*names),
             x=[record.get(x_key) or 0 for record, _ in shown],
             y=[values.get(names, math.nan) for _, values in shown],
             intervals=[ends.get(names, (math.nan, math.nan)) for ends in intervals],
-            style=series.style,
-            colour=series.colour,
-            remark=series.remark,
         )
 
 

@@ -6,15 +6,28 @@ The report reads a description with `gvm_runs.display.curves`, and the live page
 from dataclasses import KW_ONLY, dataclass
 from typing import Literal
 
-from gvm_runs.display.traits import Trait
+from gvm_api.spec import AllocationSpec
 
 Section = Literal["convergence", "task", "health", "allocation", "cost", "time", "stages"]
 Scale = Literal["free", "from zero", "count", "percent", "share", "whole", "ratio"]
 """The y-axis. free: depends on the values. count: whole numbers, from zero. percent: free, in percent. share: percent,
 from zero. whole: percent, 0 to 100. ratio: logarithmic, with a level at 1."""
-Style = Literal["solid", "dotted"]
 GREY = -1
 """The colour that follows the palette."""
+Trait = Literal["skips_prompts", "varies_sizes", "has_pilot"]
+"""skips_prompts: a considered prompt may get no sample.
+varies_sizes: sampled prompts may get different numbers of samples.
+has_pilot: it plans in two stages, and measures the gradient's variance."""
+
+
+def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
+    """The traits of a job's policy. A user's own policy may skip prompts and vary sizes."""
+    traits: dict[Trait, bool] = {
+        "skips_prompts": not allocation.samples_every_prompt,
+        "varies_sizes": allocation.has_two_stages or allocation.is_installed,
+        "has_pilot": allocation.has_two_stages,
+    }
+    return tuple(trait for trait, is_present in traits.items() if is_present)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +51,7 @@ class Series:
     interval: str = ""
     """Path to the two ends of a band around the line, with the same stars as `key`."""
 
-    style: Style = "solid"
+    style: Literal["solid", "dotted"] = "solid"
     colour: int | None = None
     """Index into the palette. By default, lines take the colours in order."""
 

@@ -35,7 +35,7 @@ def summary_line(line: IterationRecord, max_iterations: int, metric: Metric = "a
             place,
             held_out,
             f"reward {_number(training_reward(line))}{' (judged only)' if reward_caveat([line]) else ''}",
-            f"len {MISSING if length is None else f'{length:.0f}':>4}",
+            f"len {or_dash(length, '.0f'):>4}",
             f"cut off {MISSING if cut_off is None else f'{100 * cut_off:.0f} %':>5}",
             "" if line.teacher_kl is None else f"KL to teacher {_number(line.teacher_kl)}",
         ]
@@ -86,6 +86,11 @@ def iteration_warnings(line: IterationRecord, earlier: Iterable[IterationRecord]
         if new := [limit for limit in score_limits(score, with_unjudged=False) if without_numbers(limit) not in said]:
             warnings.append(f"in {name}, {'; '.join(new)}")
     return [f"warning: {warning}" for warning in warnings]
+
+
+def or_dash(value: float | None, form: str = "") -> str:
+    """A number in this format, or a dash if it was not measured."""
+    return MISSING if value is None else format(value, form)
 
 
 def _number(value: float | None) -> str:

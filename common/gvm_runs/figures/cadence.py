@@ -15,7 +15,7 @@ from typing import Self
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
-from gvm_api.wording import finite
+from gvm_runs.figures.stages import seconds_of
 from gvm_runs.figures.variance import RECENT_ITERATIONS
 
 USUAL_INTERVAL = 5
@@ -118,11 +118,6 @@ def pacing_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
 def shortest_checkpoint_interval(spec: JobSpec) -> int:
     """For sizing a disk before any time is known. With long iterations, each of them gets a checkpoint."""
     return spec.storage.checkpoint_every_iterations or 1
-
-
-def seconds_of(line: IterationRecord, stage: str) -> float:
-    """The time of a stage, or 0 if none was recorded."""
-    return finite(line.stage_seconds(stage)) or 0.0
 
 
 def _last_with(lines: Sequence[IterationRecord], stage: str) -> IterationRecord | None:

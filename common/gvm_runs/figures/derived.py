@@ -57,7 +57,8 @@ def chart_values(line: IterationRecord) -> dict[str, float | None]:
         "num_graded_sets": sum(score.is_graded for score in line.scores.values()),
         "accept_rate_differs": float(line.accept_rate is not None and not accept_rate_repeats_reward(line)),
         "gradient_share_differs": float(line.iteration > 0 and not _gradient_share_repeats_reward(line)),
-        "has_loss": float(line.loss is not None and not _is_loss_noise(line.loss)),
+        # The loss is 0 but for rounding if the advantages cancel and all importance ratios are 1.
+        "has_loss": float(line.loss is not None and abs(line.loss) >= _ROUNDING_NOISE),
     }
 
 
@@ -122,11 +123,6 @@ def _gradient_share_repeats_reward(line: IterationRecord) -> bool:
     if share is None or reward is None or line.num_samples != line.num_sampled:
         return False
     return abs(share - reward) < _ROUNDING_NOISE
-
-
-def _is_loss_noise(loss: float) -> bool:
-    """Whether the loss is 0 but for rounding, as it is if the advantages cancel and all importance ratios are 1."""
-    return abs(loss) < _ROUNDING_NOISE
 
 
 def _count_groups(line: IterationRecord) -> tuple[float, int] | None:

@@ -86,11 +86,7 @@ def without_inconclusive(lines: Sequence[IterationRecord]) -> list[IterationReco
 
 def is_inconclusive(line: IterationRecord) -> bool:
     """Whether the record has a score on the first set for which too many responses were not judged."""
-    return any(not _is_conclusive(score) for score in list(line.scores.values())[:1])
-
-
-def _is_conclusive(score: EvaluationScore) -> bool:
-    return score.unjudged_fraction <= _MOST_UNJUDGED
+    return any(score.unjudged_fraction > _MOST_UNJUDGED for score in list(line.scores.values())[:1])
 
 
 def superseded(lines: Sequence[IterationRecord], name: str) -> list[int]:
@@ -144,7 +140,6 @@ class Change:
     since: int
     iteration: int
     difference: Estimate
-    is_paired: bool
     best_of: int
     """Number of evaluations among which this one was chosen for its result; 1 if it was not."""
     verdict: str
@@ -195,8 +190,8 @@ def change(
     best_of = len(values.keys() - {0}) if is_best else 1
     before, after = (read_results(run, at).get(name) for at in (since, iteration))
     first, score = (scores_of(lines, name)[at] for at in (since, iteration))
-    is_conclusive = _is_conclusive(first) and _is_conclusive(score)
-    difference = paired = after.minus(before, metric, best_of=best_of) if before and after else None
+    is_conclusive = max(first.unjudged_fraction, score.unjudged_fraction) <= _MOST_UNJUDGED
+    difference = after.minus(before, metric, best_of=best_of) if before and after else None
     if difference is None:
         if metric == "reward" or not (num_prompts := score.num_prompts):
             return None
@@ -205,7 +200,6 @@ def change(
         since=since,
         iteration=iteration,
         difference=difference,
-        is_paired=paired is not None,
         best_of=best_of,
         verdict=verdict_on(difference, score, metric) if is_conclusive else "but too few responses were judged to tell",
         follows_sft=lines[0].sft is not None,

@@ -84,11 +84,8 @@ def score_estimate(score: EvaluationScore, metric: Metric = "accuracy") -> Estim
 def paired_difference(before: Mapping[str, float], after: Mapping[str, float], *, best_of: int = 1) -> Estimate | None:
     """After minus before, on the prompts that both have. None if there are none.
 
-    Args:
-        before: accuracy by prompt ID.
-        after: the same for the other model.
-        best_of: the number of candidates among which `after` was chosen for its result on these prompts. The interval
-            then holds for all of them at once (Bonferroni), but the value is still too high on average.
+    Both map prompt IDs to accuracies. If `after` was chosen among `best_of` candidates for its result on these prompts,
+    the interval holds for all of them at once (Bonferroni), but the value is still too high on average.
     """
     changes = [after[prompt] - before[prompt] for prompt in before if prompt in after]
     if not changes:

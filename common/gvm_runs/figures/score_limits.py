@@ -57,10 +57,9 @@ def _cut_off(score: EvaluationScore, other: EvaluationScore | None, where: str) 
     if score.cut_off_fraction is None or not (_is_notable(score) or _is_notable(other)):
         return
     clause = f"{percent(score.cut_off_fraction)} of the responses were cut off at the length limit"
-    if other is None:
-        yield clause
-        return
-    yield f"{clause} ({'not recorded' if other.cut_off_fraction is None else percent(other.cut_off_fraction)} {where})"
+    if other is not None:
+        clause += f" ({'not recorded' if other.cut_off_fraction is None else percent(other.cut_off_fraction)} {where})"
+    yield clause
 
 
 def _left_out(score: EvaluationScore) -> Iterator[str]:

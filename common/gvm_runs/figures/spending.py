@@ -17,8 +17,6 @@ PARTS: Mapping[str, str] = {
     "teacher": "the teacher",
 }
 """The fields of `Cost`, and their display names."""
-EARLIER_ACCOUNTING = "releases before 0.8.0 count a shared prefix again for every prompt and response"
-"""Why the cost of a run without `IterationRecord.accounting` differs."""
 
 _MEASURING_PASSES = 2
 """Gradient norms need a pass forwards and one backwards, without the gradients of the weights."""

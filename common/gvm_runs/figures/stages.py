@@ -27,9 +27,14 @@ def stage_name(stage: str) -> str:
     return _STAGE_NAMES.get(stage, stage.replace("_", " "))
 
 
+def seconds_of(line: IterationRecord, stage: str) -> float:
+    """The time of a stage, or 0 if none was recorded."""
+    return finite(line.stage_seconds(stage)) or 0.0
+
+
 def other_seconds(line: IterationRecord) -> float:
     """An iteration's time outside its stages, or 0 if that is a negligible share."""
-    total, *stages = (finite(line.stage_seconds(stage)) or 0.0 for stage in ("total", *STAGES))
+    total, *stages = (seconds_of(line, stage) for stage in ("total", *STAGES))
     return rest if (rest := total - sum(stages)) > _SMALLEST_REST * total else 0.0
 
 

@@ -1,5 +1,6 @@
 """Figures over several iterations, and whether and why they have left the model unchanged."""
 
+from collections import Counter
 from collections.abc import Sequence
 
 from gvm_api.iteration import IterationRecord
@@ -16,16 +17,12 @@ _NO_GRADIENT = (
 
 def source_shares(lines: Sequence[IterationRecord]) -> dict[str, tuple[float, float]]:
     """Each source's share of the prompts and of the samples of these iterations."""
-    sources = [named_source for line in lines for named_source in (line.sources or {}).items()]
-    num_prompts = sum(source.num_prompts or 0 for _, source in sources) or 1
-    num_samples = sum(source.num_samples or 0 for _, source in sources) or 1
-    return {
-        name: (
-            sum(source.num_prompts or 0 for source_name, source in sources if source_name == name) / num_prompts,
-            sum(source.num_samples or 0 for source_name, source in sources if source_name == name) / num_samples,
-        )
-        for name in dict(sources)
-    }
+    prompts, samples = Counter[str](), Counter[str]()
+    for line in lines:
+        for name, source in (line.sources or {}).items():
+            prompts[name] += source.num_prompts or 0
+            samples[name] += source.num_samples or 0
+    return {name: (prompts[name] / (prompts.total() or 1), samples[name] / (samples.total() or 1)) for name in prompts}
 
 
 def tool_trouble(line: IterationRecord) -> str:
@@ -86,4 +83,4 @@ def accept_rate(lines: Sequence[IterationRecord]) -> float | None:
 
 def unjudged_fraction(line: IterationRecord) -> float | None:
     """Share of an iteration's samples that could not be judged. None if nothing was sampled."""
-    return (line.num_samples - line.num_judged) / line.num_samples if line.num_samples else None
+    return unjudged_share([line]) if line.num_samples else None

@@ -5,7 +5,8 @@ from statistics import fmean
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
-from gvm_runs.figures.cadence import Cadence, seconds_of
+from gvm_runs.figures.cadence import Cadence
+from gvm_runs.figures.stages import seconds_of
 from gvm_runs.figures.variance import RECENT_ITERATIONS
 
 _SLACK_SECONDS = 10

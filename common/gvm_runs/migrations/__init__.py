@@ -21,3 +21,22 @@ def episode_events(line: IterationRecord) -> Mapping[str, int]:
     """A record's `episode_events`. Before `episode_failed` was counted, only the message told of such episodes."""
     has_failed = (line.unjudged_message or "").startswith("environment: ")
     return {"episode_failed": line.num_samples - line.num_judged if has_failed else 0} | (line.episode_events or {})
+
+
+def accounting_conflict(last_records: Mapping[Path, IterationRecord]) -> str:
+    """Why the priced tokens of these runs cannot be compared. Empty if they were all counted in the same way."""
+    priced = {run: line for run, line in last_records.items() if line.work_total is not None}
+    earlier = [str(run) for run, line in priced.items() if line.accounting is None]
+    difference = "releases before 0.8.0 count a shared prefix again for every prompt and response"
+    return f"{difference}, and such a release started {', '.join(earlier)}" if 0 < len(earlier) < len(priced) else ""
+
+
+def last_good_checkpoint(line: IterationRecord, *, last_good: int, every: int) -> int | None:
+    """A record's `last_good_checkpoint`. Before it was recorded, checkpoints came at a fixed interval."""
+    is_recorded = "last_good_checkpoint" in line.model_fields_set
+    return line.last_good_checkpoint if is_recorded else last_good - last_good % every or None
+
+
+def saved_despite_tie(lines: Iterable[IterationRecord]) -> set[int]:
+    """The iterations whose model was saved if it only equalled the best. None were before scores had fingerprints."""
+    return {line.iteration for line in lines if any(score.fingerprint for score in line.scores.values())}

@@ -11,6 +11,7 @@ from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.cadence import USUAL_INTERVAL
 from gvm_runs.figures.evaluations import is_inconclusive, values_of
+from gvm_runs.migrations import saved_despite_tie
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
 
@@ -71,9 +72,8 @@ def score_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     stopped = f"stopped early after iteration {lines[-1].iteration}, because {reason}"
     if shortfall := GoodModels(spec, lines).shortfall(best.iteration):
         return f"{stopped}; {shortfall}"
-    # Among scores without a fingerprint, only the first model of a tie was kept.
-    saved = {line.iteration for line in lines if any(score.fingerprint for score in line.scores.values())}
-    model = RunDirectory(Path()).checkpoint(best.latest_among(saved) or best.iterations[0]) / "model"
+    iteration = best.latest_among(saved_despite_tie(lines)) or best.iterations[0]
+    model = RunDirectory(Path()).checkpoint(iteration) / "model"
     name = spec.evaluation.datasets[0].name
     after_sft = values_of(lines, name, spec.evaluation.metric).get(0) if spec.sft else None
     return (

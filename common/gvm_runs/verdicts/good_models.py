@@ -18,6 +18,7 @@ from gvm_api.spec import JobSpec
 from gvm_runs.figures.cadence import USUAL_INTERVAL
 from gvm_runs.figures.evaluations import scores_of, without_inconclusive
 from gvm_runs.figures.sft import score_before_sft
+from gvm_runs.migrations import last_good_checkpoint
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.no_update import has_had_its_time, has_solved_everything, why_not_updated
 from gvm_runs.verdicts.relevant import relevant_records
@@ -142,10 +143,8 @@ class GoodModels:
     @property
     def recorded_checkpoints(self) -> set[int]:
         """The good checkpoints that exist after a collapse, according to the records alone."""
-        last, every = self._lines[-1], self._spec.storage.checkpoint_every_iterations or USUAL_INTERVAL
-        newest = last.last_good_checkpoint
-        if "last_good_checkpoint" not in last.model_fields_set:  # the record lacks it
-            newest = self.last_good - self.last_good % every or None
+        every = self._spec.storage.checkpoint_every_iterations or USUAL_INTERVAL
+        newest = last_good_checkpoint(self._lines[-1], last_good=self.last_good, every=every)
         best = self._best_among(self._scores, until=self.last_good)
         return {iteration for iteration in (newest, best) if iteration is not None}
 

@@ -55,8 +55,9 @@ def _reward_findings(
     spec: JobSpec, trained: Sequence[IterationRecord], *, has_collapsed: bool
 ) -> Iterator[Finding | None]:
     recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
+    unjudged = high_share(recent, _count_unjudged, limit=0.2, healthy=0.1)
     causes = [
-        _unjudged_finding(recent),
+        _many_unjudged(unjudged) if unjudged else None,
         cut_off(spec.rollout.max_response_tokens, with_current_reward(recent)),
         wrong_form(spec.reward, recent),
     ]
@@ -81,11 +82,6 @@ def _has_succeeded(lines: Sequence[IterationRecord]) -> bool:
 
 def _count_unjudged(line: IterationRecord) -> Count:
     return Count(line.num_samples - line.num_judged + (line.num_penalised or 0), line.num_samples)
-
-
-def _unjudged_finding(lines: Sequence[IterationRecord]) -> Finding | None:
-    share = high_share(lines, _count_unjudged, limit=0.2, healthy=0.1)
-    return _many_unjudged(share) if share else None
 
 
 def _hidden_failures(lines: Sequence[IterationRecord]) -> Finding | None:

@@ -69,22 +69,16 @@ def no_gradient(
             evidence = f"{share.text('prompt')} had no accepted response"
             summary = "almost no prompt teaches the task"
         advice = _USED_TO_SUCCEED if has_succeeded else _advice_for_failures(spec, share, is_explained=is_explained)
-        return Finding(
-            reason="AllRejected", summary=f"{summary}, and most responses fail", evidence=evidence, advice=advice
-        )
-    if rate >= _MOSTLY:
+        reason, summary = "AllRejected", f"{summary}, and most responses fail"
+    elif rate >= _MOSTLY:
+        reason, summary = "AllSolved", f"{summary}, and most responses pass"
         advice = _HARDER if _is_strict(spec) else _TEST_THE_REWARD
-        return Finding(
-            reason="AllSolved", summary=f"{summary}, and most responses pass", evidence=evidence, advice=advice
-        )
-    if spec.algorithm.advantage is not None:  # the user's function may have other reasons to return 0
+    elif spec.algorithm.advantage is None:
+        reason, summary = "NoVariety", f"{summary}, although some responses pass and others fail"
+        advice = _MORE_VARIETY
+    else:  # the user's function may have other reasons to return 0
         return None
-    return Finding(
-        reason="NoVariety",
-        summary=f"{summary}, although some responses pass and others fail",
-        evidence=evidence,
-        advice=_MORE_VARIETY,
-    )
+    return Finding(reason=reason, summary=summary, evidence=evidence, advice=advice)
 
 
 def _equal_rewards(spec: JobSpec, share: Share) -> Finding | None:

@@ -26,7 +26,9 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
     trained = [line for line in current if line.iteration > 0]
     kept = {line.iteration for line in (*trained[:1], *trained[-_NEWEST:], *records_on_sources(current))}
-    kept |= set(_first_signals(trained))
+    # The first iterations with a gradient and with another reward show that a run has had an update.
+    kept.update(islice((line.iteration for line in trained if line.grad_norm), 1))
+    kept.update(islice((line.iteration for line in trained if has_other_reward(line, trained[0])), 1))
     kept |= {*_by_reward(with_current_reward(trained)), *_by_score(current), *_by_score(without_inconclusive(current))}
     return [by_iteration[iteration] for iteration in sorted(kept)]
 
@@ -35,12 +37,6 @@ def with_current_reward(lines: Sequence[IterationRecord]) -> Sequence[IterationR
     """The records since the reward, or what else decides its mean, last changed."""
     changed = [at for at, line in enumerate(lines) if line.iteration and line.task != lines[-1].task]
     return lines[changed[-1] + 1 :] if changed else lines
-
-
-def _first_signals(trained: Sequence[IterationRecord]) -> Iterator[int]:
-    """The first iterations with a gradient and with another reward, which show that a run has had an update."""
-    yield from islice((line.iteration for line in trained if line.grad_norm), 1)
-    yield from islice((line.iteration for line in trained if has_other_reward(line, trained[0])), 1)
 
 
 def has_other_reward(line: IterationRecord, first: IterationRecord) -> bool:

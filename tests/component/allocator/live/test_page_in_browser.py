@@ -9,7 +9,7 @@ import pytest
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
 from gvm_cli.drawing.html import Card, cards, definitions, page, paragraph, plots, preformatted, section, table, tiles
-from gvm_cli.drawing.plots import add_legend, finish_plots, new_figure
+from gvm_cli.drawing.plots import add_legend, finish_plot, new_figure
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
@@ -34,7 +34,7 @@ def file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     long, figure = "x" * 400, new_figure(x="iteration", y="share", size="wide")
     figure[1][0].plot([1, 2], [0.1, 0.2], label="a series")
     add_legend(figure[1][0])
-    drawn = finish_plots(("plot", "A plot", long, figure[0]))
+    drawn = [finish_plot("plot", "A plot", long, figure[0])]
     card = Card(heading=long, verdict="good", verdict_text="accepted", facts=long, texts=[("prompt", long)])
     html = page(
         long,
@@ -65,7 +65,7 @@ def test_long_names_neither_squeeze_a_plot_nor_push_figures_out_of_view(browser:
     figure, (axes,) = new_figure(x="iteration", y="share")
     axes.plot([1, 2], [0.1, 0.2], label=name)
     add_legend(axes)
-    drawn = finish_plots(("plot", "A plot", "", figure))
+    drawn = [finish_plot("plot", "A plot", "", figure)]
     assert axes.get_position().width > 0.7
     rows = [("group", "accuracy", "difference"), (name, "60.0% ± 5.0", "+10.0 points (+5.0 to +15.0)")]
     (tmp_path / "page.html").write_text(page("Comparison", table(rows, kind="numbers"), plots(drawn)))

@@ -8,7 +8,7 @@ from cluster_in_memory import new_job
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import IterationRecord
-from gvm_cli.compare.comparison import compare_by_each_cost, compare_groups, overlay_if_known
+from gvm_cli.compare.comparison import compare_by_each_cost, compare_groups, is_comparable_by
 from gvm_cli.compare.costs import COSTS
 from gvm_cli.compare.groups import read_groups
 from gvm_cli.compare.tables import remarks, result_table, savings_table
@@ -68,7 +68,7 @@ def test_prices_are_only_compared_within_one_accounting(tmp_path):
     assert compare_groups(read_groups(current), cost="price").results[1].ratio.estimate == 1
     mixed = read_groups([earlier, *current])
     assert savings_table(compare_by_each_cost(mixed))[1][2] == "unknown"
-    assert overlay_if_known(mixed, COSTS["price"].spent) is None
+    assert not is_comparable_by(mixed, COSTS["price"].spent)
     assert any(remark.startswith("Priced tokens are not compared") for remark in remarks(mixed, 1.0))
     with pytest.raises(ValueError, match=r"--cost price: .* such a release started \S*uniform; use --cost tokens"):
         compare_groups(mixed, cost="price")

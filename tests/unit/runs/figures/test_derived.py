@@ -4,7 +4,7 @@ import pytest
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import AllocationSpec
-from gvm_runs.display.traits import policy_traits
+from gvm_runs.display.series import policy_traits
 from gvm_runs.figures.derived import chart_values, gradient_share
 
 

@@ -87,7 +87,8 @@ def test_a_run_s_change_has_a_verdict_also_without_results_by_prompt(
 ) -> None:
     run = RunDirectory(tmp_path)
     run_change = change(run, recorded(run, {0: 8, 2: num}, by_prompt=by_prompt), "test")
-    assert (run_change.verdict, run_change.is_paired, run_change.caveat) == (f"{verdict} on 18 prompts", by_prompt, "")
+    is_paired = run_change.difference != unpaired_difference(8 / 18, num / 18, num_prompts=18)
+    assert (run_change.verdict, is_paired, run_change.caveat) == (f"{verdict} on 18 prompts", by_prompt, "")
     assert run_change.difference.value == pytest.approx((num - 8) / 18)
 
 
