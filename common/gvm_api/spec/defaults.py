@@ -154,7 +154,7 @@ def _evaluation_sets(spec: JobSpec) -> tuple[EvaluationDataset, ...]:
 
 
 DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
-    "dataset.maxPromptTokens": lambda spec: spec.dataset.max_prompt_tokens,  # `prompt_limit` checks it, if unset
+    "dataset.maxPromptTokens": lambda spec: spec.dataset.max_prompt_tokens,  # `check_default_limit` checks it, if unset
     "evaluation.datasets": _evaluation_sets,
     "allocation.policy": _policy,
     "algorithm.name": lambda _: "grpo",

@@ -210,12 +210,14 @@ def test_a_command_stays_in_its_cluster_when_the_context_changes(cluster, kubeco
     def switch_and_go_on(*_):
         kubeconfig("staging", staging.entry, current="production")
         ClusterJob.named("a").delete()
-        get_with(ClusterSession())
+        assert staging.callers.pop()
+        get_with(ClusterSession())  # Google's kubectl first asks for the server's version
+        assert staging.callers.pop()
         raise ValueError("done")
 
     monkeypatch.setattr("gvm_cli.status.command._table_view", switch_and_go_on)
     assert CliRunner().invoke(app, ["status"]).stderr == "gvm: done\n"
-    assert (len(staging.callers), production.callers) == (2, [])
+    assert production.callers == []
 
 
 def test_a_job_in_python_stays_in_its_cluster_and_the_next_follows_kubectl(cluster, kubeconfig, monkeypatch, tmp_path):
