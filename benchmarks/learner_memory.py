@@ -110,7 +110,7 @@ def run(case: Case) -> Result:
         subprocess.run([*torchrun, *program], check=True, stdout=sys.stderr)
         measured = json.loads((folder / "out.json").read_text())
         shape = model_shape(json.loads((folder / "policy/config.json").read_text()))
-    planned = learner_memory(spec, shape, value_bytes=4 if case.dtype == "float32" else 2).peak
+    planned = learner_memory(spec, shape).peak
     return Result(case=case, planned=planned, **measured)
 
 

@@ -36,7 +36,7 @@ from gvm_api import yaml_format
 from gvm_api.cost import prices_of
 from gvm_api.load import load_job
 from gvm_checks.plan import remembered
-from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.workload import default_assumptions
 from gvm_runs.directory import RunDirectory
@@ -155,7 +155,7 @@ def _planned(file: Path, gpu: str, response_tokens: int) -> Estimate:
     usual = default_assumptions(job.spec)
     noted = remembered.mean_tokens(job, remembered.PROMPT_TOKENS, limit=job.spec.dataset.max_prompt_tokens)
     assumed = replace(usual, prompt_tokens=noted or usual.prompt_tokens, response_tokens=response_tokens)
-    return estimate(job, shape, gpu, assumed)
+    return Estimate(job, shape, gpu, assumed)
 
 
 def main() -> None:

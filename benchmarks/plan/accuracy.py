@@ -59,9 +59,9 @@ def ratios(record: Record, shares: Shares = SHIPPED) -> Ratios:
         compute_share=shares.compute,
         bandwidth_share=shares.bandwidth,
     )
-    work = workload(spec, shape, assumed, value_bytes=2)
-    server = server_memory(spec, shape, longest=spec.longest_sequence, value_bytes=2, gpu_memory=gpu.memory)
-    sampled = record.sampling_seconds / sampling(spec, shape, gpu, server, work, assumed).seconds or None
+    work = workload(spec, shape, assumed)
+    server = server_memory(spec, shape, gpu.memory)
+    sampled = record.sampling_seconds / sampling(spec, shape, gpu, server, work.num_samples, assumed).seconds or None
     return Ratios(
         sampling=sampled if record.has_graphs else None,
         training=record.training_seconds / training(spec, shape, gpu, work, assumed).seconds or None,

@@ -66,5 +66,5 @@ def counted_and_planned(spec: JobSpec, run_dir: Path) -> tuple[float, float]:
         accept_rate=sum(line["accept_rate"] for line in iterations) / len(iterations),
     )
     counted = sum(line["work"]["trained"] + line["work"]["replayed"] for line in iterations) / len(iterations)
-    planned = workload(spec, model_shape(read_configuration(spec.model)), assumed, value_bytes=4)
+    planned = workload(spec, model_shape(read_configuration(spec.model)), assumed)
     return counted, planned.tokens_trained - planned.tokens_shared

@@ -34,7 +34,7 @@ from gvm_api.gpu_time.speed import STEP_SECONDS
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_checks.plan import layout
 from gvm_checks.plan.duration import _speed
-from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.fields import with_fields
 from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import model_shape
@@ -108,7 +108,7 @@ def _layouts(
         base = with_fields(base, learner)
         for servers in layout._servers(base, _SHAPE, machine, allows_nccl=False):
             candidate = job.model_copy(update={"spec": with_fields(base, servers)})
-            if (plan := estimate(candidate, _SHAPE, "H100", assumed)).servers_fit:
+            if (plan := Estimate(candidate, _SHAPE, "H100", assumed)).servers_fit:
                 yield candidate, plan
 
 

@@ -164,14 +164,14 @@ def test_two_gpus_move_the_planned_bytes(tmp_path: Path) -> None:
     """ZeRO 3 moves less than planned here, because it need not gather all of so small a model twice."""
     shape = model_shape(WIDE)
     for spec, counted in run("cuda", write_models(tmp_path), ["traffic"], num_ranks=2)["traffic"]:
-        sizes = {"tokens_trained": 3 * 2 * 40, "value_bytes": 2 if spec.model.dtype == "bfloat16" else 4}
         sent = counted["allreduce_"] + (counted["_allgather_base_"] + counted["_reduce_scatter_base_"]) / 2
         # gloo copies the result of a reduce-scatter, which looks like a copy from the host.
         copied = 2 * counted["host"] - counted["_reduce_scatter_base_"]
         is_exact = spec.learner.zero_stage == 2 and spec.model.dtype == "bfloat16"
         for planned, moved in ((bytes_between_ranks, sent), (bytes_through_host, copied)):
             batches = 0.1 * shape.num_parameters
-            assert moved - batches <= planned(spec, shape, **sizes) <= (1 if is_exact else 1.25) * moved, spec.learner
+            size = planned(spec, shape, tokens_trained=3 * 2 * 40)
+            assert moved - batches <= size <= (1 if is_exact else 1.25) * moved, spec.learner
 
 
 @pytest.mark.slow

@@ -7,11 +7,10 @@ import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from gvm_api import resolved
 from gvm_api.gpu_time.gpus import GB
 from gvm_api.spec import JobSpec
 from gvm_checks.plan.fields import Fields, as_advice, with_fields
-from gvm_checks.plan.learner import checkpoint_bytes, learner_memory, model_bytes, num_trained
+from gvm_checks.plan.learner import checkpoint_bytes, learner_memory, model_bytes, num_trained, value_bytes_of
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_runs.figures.cadence import shortest_checkpoint_interval
 
@@ -53,30 +52,24 @@ class CpuEstimate:
 
 def estimate_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int | None = None) -> CpuEstimate:
     """What the job needs if its sequences have a mean of `sequence_tokens`, or else their full length."""
-    value_bytes = resolved.value_bytes(spec.model, on_gpu=False)
     num_servers, num_learners = spec.rollout.replicas, spec.learner.replicas * spec.learner.processes_per_node
     # What is offloaded stays in the same memory.
     kept = with_fields(spec, {"learner.offload": "none", "learner.offloadActivations": None})
-    per_learner = learner_memory(kept, shape, value_bytes=value_bytes)
-    filled = min(
-        1.0, _tokens_per_update(spec, sequence_tokens or spec.longest_sequence) / spec.learner.micro_batch_tokens
-    )
+    per_learner = learner_memory(kept, shape)
+    tokens = _samples_per_update(spec) * (sequence_tokens or spec.longest_sequence)
+    filled = min(1.0, tokens / spec.learner.micro_batch_tokens)
     per_learner = replace(per_learner, activations=round(filled * per_learner.activations))
     cache = {entry.get("name"): entry.get("value") for entry in spec.rollout.env}.get(_CACHE)
     memory = {f"learner: {name}": num_learners * size for name, size in per_learner.parts().items()} | {
         # An adapter's state is small, but the model into which it is merged for a checkpoint is not.
-        _COPY: max(12 * num_trained(spec, shape), model_bytes(spec, shape, value_bytes=value_bytes)),
-        "servers: weights, old and new": num_servers * 2 * value_bytes * shape.num_parameters,
+        _COPY: max(12 * num_trained(spec, shape), model_bytes(spec, shape)),
+        "servers: weights, old and new": num_servers * 2 * value_bytes_of(spec) * shape.num_parameters,
         "servers: KV cache": num_servers * (int(cache) if cache and cache.isdecimal() else 1) * 2**30,
         _LIBRARIES: num_servers * _SERVER + num_learners * _LEARNER + _OTHERS,
     }
     num_written = math.ceil(spec.algorithm.max_iterations / shortest_checkpoint_interval(spec)) + (spec.sft is not None)
-    num_kept = min(num_written, spec.max_checkpoints)
-    disk = {
-        "checkpoints": num_kept * checkpoint_bytes(spec, shape, value_bytes=value_bytes),
-        "final model": model_bytes(spec, shape, value_bytes=value_bytes),
-    }
-    return CpuEstimate(memory=memory, disk=disk)
+    checkpoints = min(num_written, spec.max_checkpoints) * checkpoint_bytes(spec, shape)
+    return CpuEstimate(memory=memory, disk={"checkpoints": checkpoints, "final model": model_bytes(spec, shape)})
 
 
 def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room, sequence_tokens: int | None = None) -> list[str]:
@@ -100,10 +93,10 @@ def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room, sequence_tokens: in
     return lines
 
 
-def _tokens_per_update(spec: JobSpec, sequence_tokens: int) -> int:
-    num_samples = math.ceil(spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt)
+def _samples_per_update(spec: JobSpec) -> int:
+    num_samples = math.ceil(spec.batch_size)
     num_samples += spec.num_replayed(num_samples=num_samples)
-    return math.ceil(num_samples / spec.algorithm.updates_per_iteration) * sequence_tokens
+    return math.ceil(num_samples / spec.algorithm.updates_per_iteration)
 
 
 def leaner_settings(spec: JobSpec, shape: ModelShape) -> Iterator[tuple[Fields, float]]:

@@ -15,7 +15,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_api.wording import counted
 from gvm_checks.plan.fields import with_fields
-from gvm_checks.plan.learner import num_trained
+from gvm_checks.plan.learner import num_trained, value_bytes_of
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.operations import attention_operations, forward_work, size_of
 from gvm_checks.plan.traffic import bytes_between_ranks, bytes_through_host
@@ -49,7 +49,7 @@ def sampling(
     shape: ModelShape,
     gpu: Gpu,
     server: ServerMemory,
-    work: Workload,
+    num_samples: int,
     assumed: Assumptions,
     *,
     learner_seconds: float | None = None,
@@ -66,7 +66,7 @@ def sampling(
         server,
         speed,
         prompt_token=replace(forward, attention=attention_operations(shape, prompt)),  # vLLM computes no masked pairs
-        num_samples=work.num_samples,
+        num_samples=num_samples,
         prompt_tokens=prompt,
         response_tokens=assumed.response_tokens,
     )
@@ -88,35 +88,30 @@ def sampling(
     return Stage(name="sampling", seconds=together + waiting, bound=bound, waiting=waiting)
 
 
-def evaluation(
-    spec: JobSpec, shape: ModelShape, gpu: Gpu, server: ServerMemory, work: Workload, assumed: Assumptions
+def evaluations(
+    spec: JobSpec, shape: ModelShape, gpu: Gpu, server: ServerMemory, assumed: Assumptions, iteration_seconds: float
 ) -> Stage:
-    """One evaluation. Servers sample one set after the other, while the learner waits."""
+    """As many as the run makes with these times. Servers sample one set after the other, while the learner waits."""
     seconds, waiting = 0.0, 0.0
     for data in spec.evaluation.datasets:
         limit = data.max_response_tokens or spec.rollout.max_response_tokens
         limited = with_fields(spec, {"rollout.maxResponseTokens": limit})
-        samples = replace(work, num_samples=data.samples * (data.hold_out or data.limit or assumed.held_out_prompts))
+        num_samples = data.samples * (data.hold_out or data.limit or assumed.held_out_prompts)
         lengths = replace(assumed, response_tokens=min(assumed.response_tokens, limit))
-        stage = sampling(limited, shape, gpu, server, samples, lengths)
+        stage = sampling(limited, shape, gpu, server, num_samples, lengths)
         seconds, waiting = seconds + stage.seconds, waiting + stage.waiting
-    return Stage(name="evaluation", seconds=seconds, bound="sampling", waiting=waiting)
-
-
-def all_evaluations(spec: JobSpec, one: Stage, *, iteration_seconds: float) -> Stage:
-    """As many as the run makes with these times."""
-    cadence = Cadence(spec=spec, iteration_seconds=iteration_seconds, evaluation_seconds=one.seconds)
+    cadence = Cadence(spec=spec, iteration_seconds=iteration_seconds, evaluation_seconds=seconds)
     count = spec.evaluation.before_training + cadence.num_evaluations(after=0)
-    return replace(one, seconds=count * one.seconds, waiting=count * one.waiting)
+    return Stage(name="evaluation", seconds=count * seconds, bound="sampling", waiting=count * waiting)
 
 
 def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed: Assumptions) -> Stage:
     """The passes, traffic between the processes, and offloading. None of them is taken to hide another."""
     learner, speed = spec.learner, _speed(spec, gpu, assumed)
     arithmetic = _seconds_of_passes(spec, shape, speed, work, assumed) / (learner.replicas * learner.processes_per_node)
-    sent = bytes_between_ranks(spec, shape, tokens_trained=work.tokens_packed, value_bytes=speed.value_bytes)
+    sent = bytes_between_ranks(spec, shape, tokens_trained=work.tokens_packed)
     traffic = max(sent / speed.link, work.bytes_between_nodes / assumed.interconnect)
-    offloading = _offloading_seconds(spec, shape, work, assumed, value_bytes=speed.value_bytes)
+    offloading = _offloading_seconds(spec, shape, work, assumed)
     seconds = arithmetic + traffic + offloading
     bound = "arithmetic of the learner"
     if offloading > max(arithmetic, traffic):
@@ -156,19 +151,15 @@ def _policy_forward(spec: JobSpec, shape: ModelShape, speed: Speed, length: int)
     return forward_work(shape.in_job(spec), length, value_bytes=speed.value_bytes, has_adapter=has_adapter)
 
 
-def _offloading_seconds(
-    spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions, *, value_bytes: int
-) -> float:
+def _offloading_seconds(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions) -> float:
     """Transfers between a GPU and its host, and the optimiser's steps on the CPU."""
     learner = spec.learner
-    moved = bytes_through_host(
-        spec, shape, tokens_trained=work.tokens_packed, value_bytes=value_bytes, counts_savings=assumed.counts_savings
-    )
+    moved = bytes_through_host(spec, shape, tokens_trained=work.tokens_packed, counts_savings=assumed.counts_savings)
     updated = 0 if learner.offload == "none" else spec.algorithm.updates_per_iteration * num_trained(spec, shape)
     return (moved / HOST_RATE + updated / _CPU_ADAM_RATE) / (learner.replicas * learner.processes_per_node)
 
 
-def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_bytes: int, hand_over: float) -> Stage:
+def weight_sync(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions, *, hand_over: float) -> Stage:
     """The new weights on their way to the servers."""
     num_servers = spec.rollout.replicas
     per_server = work.bytes_per_sync / num_servers
@@ -185,7 +176,7 @@ def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_by
         if not spec.syncs_adapter and spec.algorithm.sync_waits_for_responses:
             bound += "; weightSync.backend nccl sends from GPU to GPU"
     if spec.merges_on_servers:
-        seconds += model_bytes / assumed.disk
+        seconds += value_bytes_of(spec) * shape.num_parameters / assumed.disk
         bound = (
             f"servers read the model again to add the adapter, at an assumed {assumed.disk / 1e9:g} GB/s; "
             "model.lora.serving adapter avoids this, but samples more slowly"

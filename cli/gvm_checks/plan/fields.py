@@ -1,6 +1,7 @@
 """Other values for the fields of a job, with which the plan tries it. Pure."""
 
-from functools import cache
+from copy import deepcopy
+from functools import cache, reduce
 from typing import Any
 
 from pydantic import BaseModel
@@ -26,6 +27,15 @@ def with_fields[Part: BaseModel](part: Part, fields: Fields) -> Part:
             changes[_attribute(name)] = value
     changes |= {name: with_fields(getattr(part, name), inner) for name, inner in sections.items()}
     return part.model_copy(update=changes)
+
+
+def with_entries(written: dict[str, Any], fields: Fields) -> dict[str, Any]:
+    """The same for a spec as a file has it, which can then be validated."""
+    written = deepcopy(written)
+    for path, value in deepcopy(fields).items():
+        *sections, name = path.split(".")
+        reduce(lambda section, key: section.setdefault(key, {}), sections, written)[name] = value
+    return written
 
 
 def as_advice(fields: Fields) -> str:

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.duration import training
-from gvm_checks.plan.estimate import estimate, learner_parts
+from gvm_checks.plan.estimate import Estimate, learner_parts
 from gvm_checks.plan.fields import Fields, with_fields
-from gvm_checks.plan.gpu_sharing import margin, server_beside_learner
 from gvm_checks.plan.learner import learner_memory
 from gvm_checks.plan.machine import GPUS_PER_NODE, Machine
 from gvm_checks.plan.model_shape import ModelShape
-from gvm_checks.plan.resources import VALUE_BYTES, pod_gibibytes, resources
+from gvm_checks.plan.resources import pod_gibibytes, resources
+from gvm_checks.plan.servers import margin, server_beside_learner
 from gvm_checks.plan.workload import Assumptions, workload
 
 _MIN_GAIN = 1.05
@@ -53,7 +53,7 @@ def cheapest_layout(
         with_learner = with_fields(base, split | settings)
         for servers in _with_leads(with_learner, _servers(with_learner, shape, machine, allows_nccl=allows_nccl)):
             spec = with_fields(with_learner, servers)
-            planned = estimate(job.model_copy(update={"spec": spec}), shape, machine.gpu, assumed)
+            planned = Estimate(job.model_copy(update={"spec": spec}), shape, machine.gpu, assumed)
             unusual = (
                 spec.rollout.colocate,
                 spec.weight_sync.backend == "nccl",
@@ -120,12 +120,11 @@ def _fastest_learner(
     card, best, least = GPUS[machine.gpu], None, math.inf
     for fields in learner_settings(base, shape):
         spec = with_fields(base, fields)
-        memory = learner_memory(spec, shape, value_bytes=VALUE_BYTES)
+        memory = learner_memory(spec, shape)
         peak = sum(learner_parts(memory, takes_turns=spec.rollout.colocate).values())
         if peak + margin(peak, memory) > card.memory:
             continue
-        work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
-        seconds = training(spec, shape, card, work, assumed).seconds
+        seconds = training(spec, shape, card, workload(spec, shape, assumed), assumed).seconds
         if seconds * _MIN_GAIN >= least or not _fits_host(spec, shape, machine):
             continue
         servers = {"rollout.replicas": spec.learner.processes_per_node, "rollout.resources.limits": _ONE_GPU}

@@ -59,24 +59,28 @@ class LearnerMemory:
         return {name: size for name, size in asdict(self).items() if size}
 
 
-def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> LearnerMemory:
-    """The memory of one process. `value_bytes` is the size of a weight."""
-    learner, size, e = spec.learner, shape.num_parameters, value_bytes
+def value_bytes_of(spec: JobSpec) -> int:
+    """Bytes of a weight or an activation, on the device that the job's learner requests."""
+    return resolved.value_bytes(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
+
+
+def learner_memory(spec: JobSpec, shape: ModelShape) -> LearnerMemory:
+    """The memory of one process."""
+    learner, size, e = spec.learner, shape.num_parameters, value_bytes_of(spec)
     trained = num_trained(spec, shape)
-    stage = resolved.zero_stage(learner, is_bfloat16=value_bytes == 2)
+    stage = resolved.zero_stage(learner, is_bfloat16=e == 2)
     num_ranks = learner.replicas * learner.processes_per_node
     weights = e * _num_resident_parameters(spec, size)
     gradients = 4 * (trained // num_ranks if stage >= 2 else trained)
     if stage == 3 and learner.offload != "none":  # they are added up next to the optimiser
         gradients = 0
     state = 8 * trained if stage == 0 else 12 * trained // num_ranks
-    tokens, longest = learner.micro_batch_tokens, spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
-    activations = _activations(spec, shape, tokens, longest, e)
+    tokens, activations = learner.micro_batch_tokens, _activations(spec, shape)
     matrix = e * shape.vocabulary_parameters if spec.model.lora is None else 0  # an adapter does not change it
     logits = _logits_per_token(shape) * -(-tokens // _head_parts(shape, tokens))
     if learner.gradient_checkpointing and shape.details != LayerDetails():
         # The logits are freed before a layer is recomputed. What it needs beyond an ordinary layer takes their place.
-        ordinary = _activations(spec, replace(shape, details=LayerDetails()), tokens, longest, e)
+        ordinary = _activations(spec, replace(shape, details=LayerDetails()))
         logits = max(0, logits - (activations - ordinary))
     logits += 3 * matrix
     reduction = 2 * matrix + _reduction(stage, trained)  # its gradient is copied while the last one still exists
@@ -110,13 +114,13 @@ def _num_resident_parameters(spec: JobSpec, size: int) -> int:
     return kept + (min(size, _MOST_GATHERED) if kept < size else 0)
 
 
-def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+def offloaded_bytes(spec: JobSpec, shape: ModelShape) -> int:
     """Most bytes that the processes of one pod keep in host memory for offloading and colocation."""
-    learner, size = spec.learner, 0
+    learner, value_bytes, size = spec.learner, value_bytes_of(spec), 0
     if learner.offload != "none":  # float32 weights, their gradients and two moments
         size += 16 * num_trained(spec, shape) // learner.replicas
     if spec.rollout.colocate:
-        size += learner.processes_per_node * learner_memory(spec, shape, value_bytes=value_bytes).persistent
+        size += learner.processes_per_node * learner_memory(spec, shape).persistent
     if learner.offload == "all":
         size += value_bytes * sum(model.num_parameters for model in (shape, *shape.auxiliary)) // learner.replicas
     if learner.offload_activations:
@@ -126,25 +130,24 @@ def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> in
     return size
 
 
-def host_gibibytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int, per_process: int = PROCESS_MEMORY) -> int:
+def host_gibibytes(spec: JobSpec, shape: ModelShape, *, per_process: int = PROCESS_MEMORY) -> int:
     """Host memory for one pod. Its peak is while it loads the model, or copies its state for a checkpoint."""
-    learner, weights = spec.learner, value_bytes * shape.num_parameters
+    learner, weights = spec.learner, value_bytes_of(spec) * shape.num_parameters
     loading = weights * (1 if learner.zero_stage == 3 else learner.processes_per_node)
     saving = weights + 12 * num_trained(spec, shape) // learner.replicas
-    peak = max(loading, saving + offloaded_bytes(spec, shape, value_bytes=value_bytes))
+    peak = max(loading, saving + offloaded_bytes(spec, shape))
     return math.ceil((peak + (learner.processes_per_node + 1) * per_process) / 2**30)  # one more for the rewards
 
 
-def checkpoint_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+def checkpoint_bytes(spec: JobSpec, shape: ModelShape) -> int:
     """Bytes of a checkpoint: the model or its adapter, the optimiser's moments and float32 weights, any reference."""
-    state = 12 + value_bytes * spec.saves_reference
-    return model_bytes(spec, shape, value_bytes=value_bytes) + state * num_trained(spec, shape)
+    return model_bytes(spec, shape) + (12 + value_bytes_of(spec) * spec.saves_reference) * num_trained(spec, shape)
 
 
-def model_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+def model_bytes(spec: JobSpec, shape: ModelShape) -> int:
     """Bytes of the model or its adapter, as it is exported."""
     is_adapter = spec.model.lora is not None and spec.model.lora.export == "adapter"
-    return value_bytes * (num_trained(spec, shape) if is_adapter else shape.num_parameters)
+    return value_bytes_of(spec) * (num_trained(spec, shape) if is_adapter else shape.num_parameters)
 
 
 def num_trained(spec: JobSpec, shape: ModelShape) -> int:
@@ -155,9 +158,10 @@ def num_trained(spec: JobSpec, shape: ModelShape) -> int:
     return shape.adapter_parameters(lora.rank, lora.target_modules)
 
 
-def _activations(spec: JobSpec, shape: ModelShape, tokens: int, longest: int, e: int) -> int:
+def _activations(spec: JobSpec, shape: ModelShape) -> int:
     """Activations of all layers. If they are recomputed, those of one layer and the inputs of all."""
-    on_gpu = spec.learner.resources.num_gpus > 0
+    e, tokens, on_gpu = value_bytes_of(spec), spec.learner.micro_batch_tokens, spec.learner.resources.num_gpus > 0
+    longest = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
     kinds = kept_by_kind(shape.in_job(spec), value_bytes=e, length=longest, on_gpu=on_gpu)
     if not spec.learner.gradient_checkpointing:
         return tokens * (sum(count * size for count, size in kinds) + backward_per_token(shape))

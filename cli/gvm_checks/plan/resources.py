@@ -3,19 +3,16 @@
 import math
 from dataclasses import replace
 
-from gvm_api import resolved
 from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY, MIN_STOP_SECONDS
-from gvm_api.spec import JobSpec, PodSpec
+from gvm_api.spec import JobSpec
 from gvm_checks.plan.duration import training
 from gvm_checks.plan.fields import Fields
-from gvm_checks.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes
+from gvm_checks.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes, value_bytes_of
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.workload import Assumptions, default_assumptions, synced_bytes, workload
 from gvm_host import hub_cache
 
-VALUE_BYTES = 2
-"""New jobs run in bfloat16 on GPUs."""
 _CACHES = 2 * 2**30
 """Bytes of disk for a pod's compiled kernels, logs and data set. An estimate."""
 DISK = "ephemeral-storage"
@@ -23,8 +20,8 @@ DISK = "ephemeral-storage"
 
 def pod_gibibytes(spec: JobSpec, shape: ModelShape, *, per_process: int) -> tuple[int, int]:
     """Host memory of a learner's pod, and of a server, which holds the weights while it loads them or sleeps."""
-    server = VALUE_BYTES * shape.num_parameters + per_process * max(1, spec.rollout.resources.num_gpus)
-    return host_gibibytes(spec, shape, value_bytes=VALUE_BYTES, per_process=per_process), math.ceil(server / 2**30)
+    server = value_bytes_of(spec) * shape.num_parameters + per_process * max(1, spec.rollout.resources.num_gpus)
+    return host_gibibytes(spec, shape, per_process=per_process), math.ceil(server / 2**30)
 
 
 def disk_bytes(spec: JobSpec, shape: ModelShape, *, downloaded: int) -> tuple[int, int]:
@@ -33,9 +30,8 @@ def disk_bytes(spec: JobSpec, shape: ModelShape, *, downloaded: int) -> tuple[in
     Each pod downloads the model. With weight sync by http, the learner keeps the last weights for restarting servers
     while it writes the next, and a server fetches them before it loads them. Colocated servers use the learner's files.
     """
-    value_bytes = resolved.value_bytes(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
     is_staged = spec.weight_sync.backend == "http" and spec.weight_sync.medium == "Disk"
-    sent = synced_bytes(spec, shape, value_bytes=value_bytes) if is_staged else 0
+    sent = synced_bytes(spec, shape) if is_staged else 0
     return downloaded + 2 * sent, 0 if spec.rollout.colocate else downloaded + sent
 
 
@@ -58,17 +54,11 @@ def resources(spec: JobSpec, requested: tuple[int, int], *, usual: tuple[int, in
     """Requests and limits, from the GiB of a learner's pod and of a server. The limit is 1.5 times the usual memory."""
     fields: Fields = {}
     for name, gib, usual_gib in zip(("learner", "rollout"), requested, usual, strict=True):
-        role: PodSpec = getattr(spec, name)
-        num_gpus = role.resources.num_gpus
-        fields[f"{name}.resources.requests"] = {
-            "cpu": (2 if spec.rollout.colocate else 4) * num_gpus,
-            "memory": f"{gib}Gi",
-        }
-        fields[f"{name}.resources.limits"] = {
-            "cpu": 8 * num_gpus,
-            "memory": f"{usual_gib * 3 // 2}Gi",
-            **role.resources.limits,
-        }
+        stated = getattr(spec, name).resources
+        num_cpus = (2 if spec.rollout.colocate else 4) * stated.num_gpus
+        limits = {"cpu": 8 * stated.num_gpus, "memory": f"{usual_gib * 3 // 2}Gi"}
+        fields[f"{name}.resources.requests"] = {"cpu": num_cpus, "memory": f"{gib}Gi"}
+        fields[f"{name}.resources.limits"] = limits | stated.limits
     return fields | {
         "allocator.resources.requests": {"cpu": "500m", "memory": "1Gi"},
         "allocator.resources.limits": {"cpu": 2, "memory": "4Gi"},
@@ -77,12 +67,9 @@ def resources(spec: JobSpec, requested: tuple[int, int], *, usual: tuple[int, in
 
 def _volume_gibibytes(spec: JobSpec, shape: ModelShape, downloaded: int) -> int:
     """The download, the kept checkpoints and one being written, the final model, the samples, and a tenth more."""
-    size = spec.max_checkpoints * checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES)
-    size += model_bytes(spec, shape, value_bytes=VALUE_BYTES)
+    size = spec.max_checkpoints * checkpoint_bytes(spec, shape) + model_bytes(spec, shape)
     size = max(size + downloaded, hub_cache.ROOM * downloaded)
-    num_samples = (
-        spec.algorithm.max_iterations * spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
-    )
+    num_samples = spec.algorithm.max_iterations * spec.batch_size
     return 10 * math.ceil(1.1 * (size + 4 * num_samples * spec.longest_sequence) / 2**30 / 10)
 
 
@@ -94,9 +81,8 @@ def grace_period(spec: JobSpec, shape: ModelShape, gpu: str, expected: Assumptio
     """
     usual_tokens = default_assumptions(spec).response_tokens  # responses that begin short often grow during a run
     assumed = replace(expected, response_tokens=max(expected.response_tokens, usual_tokens))
-    work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
-    updates = training(spec, shape, GPUS[gpu], work, assumed).seconds
-    checkpoint = checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES) / assumed.network
+    updates = training(spec, shape, GPUS[gpu], workload(spec, shape, assumed), assumed).seconds
+    checkpoint = checkpoint_bytes(spec, shape) / assumed.network
     seconds = DEFAULT_GRACE_SECONDS + 60 * math.ceil((updates + 2 * checkpoint) / 60)
     fields: Fields = {"learner.podTemplate.spec": {GRACE_KEY: seconds}}
     if seconds > MIN_STOP_SECONDS:  # a restart waits for the old pod, and a frozen one uses up its grace period

@@ -14,8 +14,8 @@ from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE, SLEEP_MODE
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_checks.model_configuration import read_configuration
-from gvm_checks.plan.gpu_sharing import server_beside_learner
 from gvm_checks.plan.model_shape import ModelShape, model_shape
+from gvm_checks.plan.servers import server_beside_learner
 from gvm_host.model_source import locate
 from gvm_host.user_code import declare_code
 

@@ -8,15 +8,8 @@ import math
 
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
-from gvm_checks.plan.learner import num_trained
+from gvm_checks.plan.learner import num_trained, value_bytes_of
 from gvm_checks.plan.model_shape import ModelShape
-
-
-def bytes_between_nodes(spec: JobSpec, shape: ModelShape, *, tokens_trained: int, value_bytes: int) -> int:
-    """Bytes that each node sends; 0 if there is only one."""
-    if spec.learner.replicas == 1:
-        return 0
-    return bytes_between_ranks(spec, shape, tokens_trained=tokens_trained, value_bytes=value_bytes)
 
 
 def micro_batches_per_update(spec: JobSpec, tokens_trained: int) -> int:
@@ -26,12 +19,12 @@ def micro_batches_per_update(spec: JobSpec, tokens_trained: int) -> int:
     return math.ceil(tokens_trained / (spec.algorithm.updates_per_iteration * capacity))
 
 
-def bytes_between_ranks(spec: JobSpec, shape: ModelShape, *, tokens_trained: int, value_bytes: int) -> int:
+def bytes_between_ranks(spec: JobSpec, shape: ModelShape, *, tokens_trained: int) -> int:
     """Bytes that each process sends to the next in the ring."""
     learner, num_updates = spec.learner, spec.algorithm.updates_per_iteration
     num_ranks = learner.replicas * learner.processes_per_node
     num_micro_batches = micro_batches_per_update(spec, tokens_trained)
-    trained = num_trained(spec, shape)
+    trained, value_bytes = num_trained(spec, shape), value_bytes_of(spec)
     gradients, weights = 4 * trained, value_bytes * shape.num_parameters
     stage = resolved.zero_stage(learner, is_bfloat16=value_bytes == 2)
     if stage == 3:
@@ -43,11 +36,9 @@ def bytes_between_ranks(spec: JobSpec, shape: ModelShape, *, tokens_trained: int
     return round(num_updates * per_update * (num_ranks - 1) / num_ranks)
 
 
-def bytes_through_host(
-    spec: JobSpec, shape: ModelShape, *, tokens_trained: int, value_bytes: int, counts_savings: bool = True
-) -> int:
+def bytes_through_host(spec: JobSpec, shape: ModelShape, *, tokens_trained: int, counts_savings: bool = True) -> int:
     """Bytes that all processes together copy between GPU and host, for offloading. See `Assumptions` for the flag."""
-    learner, trained = spec.learner, num_trained(spec, shape)
+    learner, trained, value_bytes = spec.learner, num_trained(spec, shape), value_bytes_of(spec)
     num_micro_batches = micro_batches_per_update(spec, tokens_trained)
     stage = resolved.zero_stage(learner, is_bfloat16=value_bytes == 2)
     per_update = 0

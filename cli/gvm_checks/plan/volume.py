@@ -4,7 +4,6 @@ import math
 
 from kubernetes.utils.quantity import parse_quantity
 
-from gvm_api import resolved
 from gvm_api.errors import SpecProblem
 from gvm_api.gpu_time.gpus import GB
 from gvm_api.model_size import ModelSize
@@ -37,8 +36,7 @@ def volume_warnings(spec: JobSpec) -> list[SpecProblem]:
         shape = model_shape(configuration)
     except ValueError:  # the checks of the model report a faulty configuration
         return []
-    value_bytes = resolved.value_bytes(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
-    bytes_each = checkpoint_bytes(spec, shape, value_bytes=value_bytes)
+    bytes_each = checkpoint_bytes(spec, shape)
     if not (size := needed_size(spec, bytes_each)):
         return []
     reason = f"{spec.storage.size} is too small for {spec.max_checkpoints} checkpoints of {bytes_each / GB:,.1f} GB"

@@ -7,10 +7,10 @@ from gvm_api.gpu_time.lengths import assumed_lengths
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.selection import num_stages, usual_group_size
 from gvm_api.spec import JobSpec
-from gvm_checks.plan.learner import num_trained
+from gvm_checks.plan.learner import num_trained, value_bytes_of
 from gvm_checks.plan.model_shape import ModelShape
-from gvm_checks.plan.shared_prompts import COPY_SIZE, shared_tokens
-from gvm_checks.plan.traffic import bytes_between_nodes
+from gvm_checks.plan.operations import forward_operations
+from gvm_checks.plan.traffic import bytes_between_ranks
 
 ACCEPT_RATE = 0.5
 HELD_OUT_PROMPTS = 500
@@ -19,6 +19,10 @@ _RANDOM_PROMPTS, _CHOSEN_PROMPTS = 1.0, 2.0
 avoid those near 0 and 1. A recorded run of Qwen2.5-Math-1.5B on random prompts has 0.7."""
 _THINNED_SHARE = 0.8
 """What a fitted baseline trains on after thinning. benchmarks/real_rates.py measures it at GPU prices."""
+_COPY_SIZE = 1 / 8
+"""The room in a micro-batch for a token that another sequence computes, relative to a computed one."""
+_LEAST_SAVING = 0.1
+"""The learner does not share prefixes if that would save less of the work."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -49,10 +53,10 @@ class Assumptions:
     """False: no prompts are shared, and offloaded gradients pass through the host after every micro-batch."""
 
 
-def default_assumptions(spec: JobSpec) -> Assumptions:
-    """Prompts and responses are half as long as they may be."""
-    prompt_tokens, response_tokens = assumed_lengths(spec)
-    return Assumptions(prompt_tokens=prompt_tokens, response_tokens=response_tokens)
+def default_assumptions(spec: JobSpec, prompt_tokens: int = 0, response_tokens: int = 0) -> Assumptions:
+    """Unless their mean lengths are given, prompts and responses are half as long as they may be."""
+    prompt, response = assumed_lengths(spec)
+    return Assumptions(prompt_tokens=prompt_tokens or prompt, response_tokens=response_tokens or response)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -76,22 +80,15 @@ class Workload:
     """Sent by each of the learner's nodes to the others."""
 
 
-def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_bytes: int) -> Workload:
+def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions) -> Workload:
     """Samples, tokens and bytes per iteration."""
     num_prompts, mean_size = spec.algorithm.prompts_per_iteration, spec.allocation.samples_per_prompt
     num_samples = max(1, round(num_prompts * mean_size))
-    num_new = num_samples * (assumed.trained_share or _trained_share(spec, mean_size, assumed.accept_rate))
-    num_replayed = _num_replayed(spec, num_samples, mean_size, assumed.accept_rate)
+    num_new = num_samples * (assumed.trained_share or _trained_share(spec, assumed.accept_rate))
+    num_replayed = _num_replayed(spec, num_samples, assumed.accept_rate)
     trained = round((num_new + num_replayed) * (assumed.prompt_tokens + assumed.response_tokens))
-    shared = shared_tokens(
-        spec,
-        shape,
-        num_new=num_new,
-        num_replayed=num_replayed,
-        group_size=_trained_per_prompt(spec, mean_size, assumed.accept_rate) if assumed.counts_savings else 1,
-        lengths=(assumed.prompt_tokens, assumed.response_tokens),
-    )
-    packed = trained - round((1 - COPY_SIZE) * shared)
+    shared = _shared_tokens(spec, shape, assumed, num_new, num_replayed)
+    packed = trained - round((1 - _COPY_SIZE) * shared)
     return Workload(
         num_samples=num_samples,
         tokens_generated=round(num_prompts * (mean_size * assumed.response_tokens)),
@@ -99,20 +96,38 @@ def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_by
         tokens_shared=shared,
         tokens_packed=packed,
         # The workers of a server share one download.
-        bytes_per_sync=synced_bytes(spec, shape, value_bytes=value_bytes) * spec.rollout.replicas,
+        bytes_per_sync=synced_bytes(spec, shape) * spec.rollout.replicas,
         num_hand_overs=num_stages(spec.allocation) if spec.rollout.colocate else 0,
-        bytes_between_nodes=bytes_between_nodes(spec, shape, tokens_trained=packed, value_bytes=value_bytes),
+        bytes_between_nodes=bytes_between_ranks(spec, shape, tokens_trained=packed) if spec.learner.replicas > 1 else 0,
     )
 
 
-def synced_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+def synced_bytes(spec: JobSpec, shape: ModelShape) -> int:
     """Bytes that a server gets in a weight sync. Half of an adapter is sent in float32."""
-    return 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
+    return 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes_of(spec) * shape.num_parameters
 
 
-def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
+def _shared_tokens(spec: JobSpec, shape: ModelShape, assumed: Assumptions, num_new: float, num_replayed: float) -> int:
+    """Prompt tokens that are not computed again, for so many trained samples. Replayed ones share no prompt.
+
+    Follows `gvm_trainer.engine.prefix_packing`. What different groups save on a system prompt is not counted.
+    """
+    prompt, response = assumed.prompt_tokens, assumed.response_tokens
+    group_size = _trained_per_prompt(spec, assumed.accept_rate) if assumed.counts_savings else 1
+    models = [shape, *shape.auxiliary]  # all must take packed sequences; on GPUs, Gemma 3's images need a mask instead
+    if group_size <= 1 or any(not each.takes_rows or (spec.has_images and each.details.pads_images) for each in models):
+        return 0
+    room = spec.learner.micro_batch_tokens - prompt - response
+    per_micro_batch = 1 + max(0, room // (response + _COPY_SIZE * prompt))
+    num_sharing = num_new * max(0.0, 1 - math.ceil(group_size / per_micro_batch) / group_size)
+    saved = num_sharing * prompt * forward_operations(shape, prompt)
+    total = (num_new + num_replayed) * (prompt + response) * forward_operations(shape, prompt + response)
+    return round(num_sharing * prompt) if saved >= _LEAST_SAVING * total else 0
+
+
+def _trained_share(spec: JobSpec, accept_rate: float) -> float:
     """Share of the new samples' tokens that are trained on."""
-    algorithm = spec.algorithm
+    algorithm, mean_size = spec.algorithm, spec.allocation.samples_per_prompt
     if algorithm.fits_baseline:
         return _THINNED_SHARE
     if algorithm.trains_on_every_sample or algorithm.advantage is not None:
@@ -133,9 +148,9 @@ def _num_discarded(spec: JobSpec) -> int:
     return spec.allocation.pilot_samples * (spec.pilot_reuse == "discard" and spec.allocation.parity != "reference")
 
 
-def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
+def _trained_per_prompt(spec: JobSpec, accept_rate: float) -> float:
     """Mean number of a prompt's samples that are trained on, if any is. RAFT only takes the accepted ones."""
-    group_size = usual_group_size(spec, mean_size - _num_discarded(spec))
+    group_size = usual_group_size(spec, spec.allocation.samples_per_prompt - _num_discarded(spec))
     if spec.algorithm.family != "raft" or spec.algorithm.trains_on_every_sample:
         return group_size
     return group_size * accept_rate / (1 - _unanimous_probability(spec, 1 - accept_rate, group_size))
@@ -147,14 +162,14 @@ def _unanimous_probability(spec: JobSpec, rate: float, group_size: int) -> float
     return math.prod((concentration * rate + drawn) / (concentration + drawn) for drawn in range(group_size))
 
 
-def _num_replayed(spec: JobSpec, num_samples: int, mean_size: float, accept_rate: float) -> float:
+def _num_replayed(spec: JobSpec, num_samples: int, accept_rate: float) -> float:
     """Mean over the run, during which the replay buffer fills up with one response for each solved prompt."""
     replay, num_iterations = spec.algorithm.replay, spec.algorithm.max_iterations
     limit = spec.num_replayed(num_samples=num_samples)
     # The tuner only replays if a prompt's accepted responses are nearly the same, which long ones never are.
     if not limit or replay.responses_per_iteration is None:
         return 0.0
-    group_size = usual_group_size(spec, mean_size)
+    group_size = usual_group_size(spec, spec.allocation.samples_per_prompt)
     num_solved = num_samples / group_size * (1 - _unanimous_probability(spec, 1 - accept_rate, group_size))
     iterations = range(min(num_iterations, 10_000))  # enough for an average
     return sum(min(limit, num_solved * min(done, replay.max_age)) for done in iterations) / len(iterations)

@@ -23,11 +23,15 @@ _LEAST_ITERATIONS = 20
 """The first and the last evaluation then take less than a tenth of the time."""
 _LEAST_BATCH = 128
 
+type LaidOut = tuple[Recipe, Fields]
+type LayOut = Callable[[Recipe], Fields | None]
+"""Gives the fields of a recipe, or None if it does not fit the GPUs."""
+type Price = Callable[[Fields], float]
+"""Gives the GPU hours of such fields."""
 
-def with_best_batch(
-    recipe: Recipe, fields: Fields, *, lay_out: Callable[[Recipe], Fields | None], price: Callable[[Fields], float]
-) -> tuple[Recipe, Fields]:
-    """The job with its batch doubled for as long as that saves GPU hours. The arguments are those of `within_budget`.
+
+def with_best_batch(recipe: Recipe, fields: Fields, lay_out: LayOut, price: Price) -> LaidOut:
+    """The job with its batch doubled for as long as that saves GPU hours.
 
     A larger batch shortens the share of the wait for the longest responses. Its tokens are older, so the run is given
     as many more samples as the study of updates found that to cost.
@@ -55,16 +59,8 @@ def check_budget(gpu_hours: float | None, num_gpus: int) -> None:
         raise ValueError(f"--gpu-hours {gpu_hours:g} does not apply to --gpus 0; remove it, or give the number of GPUs")
 
 
-def within_budget(
-    recipe: Recipe, fields: Fields, *, lay_out: Callable[[Recipe], Fields | None], price: Callable[[Fields], float]
-) -> tuple[Recipe, Fields]:
-    """The job with the largest batch that has enough updates, and with as many iterations as the budget allows.
-
-    Args:
-        recipe: has the budget.
-        fields: the job without regard to it.
-        lay_out: the fields of a recipe, or None if it does not fit the GPUs.
-        price: the GPU hours of such fields.
+def within_budget(recipe: Recipe, fields: Fields, lay_out: LayOut, price: Price) -> LaidOut:
+    """The job with the largest batch that has enough updates, and as many iterations as the recipe's budget allows.
 
     Raises:
         ValueError: the budget is too small. The message names the least one.
@@ -87,9 +83,7 @@ def within_budget(
     )
 
 
-def _batches(
-    recipe: Recipe, fields: Fields, lay_out: Callable[[Recipe], Fields | None]
-) -> Iterator[tuple[Recipe, Fields]]:
+def _batches(recipe: Recipe, fields: Fields, lay_out: LayOut) -> Iterator[LaidOut]:
     """The usual batch, half of it and so on. An evaluation has no more prompts than an iteration has samples."""
     yield recipe, fields
     batch, data = fields["algorithm.samplesPerIteration"], recipe.data

@@ -3,8 +3,6 @@
 import json
 import re
 from collections.abc import Iterator, Mapping
-from copy import deepcopy
-from functools import reduce
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +11,7 @@ from pydantic import ValidationError
 from gvm_api import names
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_checks.plan.fields import Fields
+from gvm_checks.plan.fields import Fields, with_entries
 
 _COMMENTS = {
     "dataset.maxPromptTokens": "longer prompts are dropped",
@@ -51,12 +49,8 @@ def job_of(fields: Fields) -> GVMTrainingJob:
 
 def _settings(fields: Fields) -> dict[str, Any] | None:
     """All values of the job, with its defaults. None if it lacks a required field."""
-    spec: dict[str, Any] = {}
-    for path, value in deepcopy(fields).items():
-        *sections, name = path.split(".")
-        reduce(lambda section, key: section.setdefault(key, {}), sections, spec)[name] = value
     try:
-        return JobSpec.model_validate(spec).model_dump()
+        return JobSpec.model_validate(with_entries({}, fields)).model_dump()
     except ValidationError:
         return None
 

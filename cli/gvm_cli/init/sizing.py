@@ -10,7 +10,7 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.wording import counted
 from gvm_checks.plan import remembered
 from gvm_checks.plan.cpus import estimate_on_cpus, leaner_settings
-from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.fields import Fields, with_fields
 from gvm_checks.plan.layout import cheapest_layout, node_gibibytes, unsized_layout
 from gvm_checks.plan.learner import PROCESS_MEMORY
@@ -18,7 +18,7 @@ from gvm_checks.plan.machine import GPUS_PER_NODE, Machine
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.resources import disk_requests, grace_period, sized_resources
 from gvm_checks.plan.workload import Assumptions, default_assumptions
-from gvm_cli.init.batch import with_best_batch, within_budget
+from gvm_cli.init.batch import LaidOut, with_best_batch, within_budget
 from gvm_cli.init.job_text import job_of, job_text
 from gvm_cli.init.lengths import mean_prompt_tokens, prompt_limit
 from gvm_cli.init.recipe import Recipe, recipe_fields
@@ -105,16 +105,14 @@ def _on_gpus(recipe: Recipe, machine: Machine) -> _Sized:
     raise ValueError(_nothing_fits(recipe, shape, machine))
 
 
-def _with_batch_and_length(
-    recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine
-) -> tuple[Recipe, Fields]:
+def _with_batch_and_length(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine) -> LaidOut:
+    def price(other: Fields) -> float:
+        return _planned(recipe, other, shape, machine).gpu_hours
+
     lay_out = partial(_first_that_fits, shape=shape, machine=machine)
-    price = partial(_gpu_hours, recipe, shape=shape, machine=machine)
-    best = recipe, fields
-    if machine.num_gpus > GPUS_PER_NODE:
-        best = with_best_batch(recipe, fields, lay_out=lay_out, price=price)
+    best = with_best_batch(recipe, fields, lay_out, price) if machine.num_gpus > GPUS_PER_NODE else (recipe, fields)
     if recipe.gpu_hours and price(best[1]) > recipe.gpu_hours:
-        return within_budget(recipe, fields, lay_out=lay_out, price=price)
+        return within_budget(recipe, fields, lay_out, price)
     return best
 
 
@@ -154,19 +152,15 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
     return None
 
 
-def _gpu_hours(recipe: Recipe, fields: Fields, *, shape: ModelShape, machine: Machine) -> float:
+def _planned(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine) -> Estimate:
     job = _as_it_runs(fields, recipe)
-    return estimate(job, shape, machine.gpu, _assumptions(recipe, job.spec)).gpu_hours
+    return Estimate(job, shape, machine.gpu, _assumptions(recipe, job.spec))
 
 
 def _assumptions(recipe: Recipe, spec: JobSpec) -> Assumptions:
-    default = default_assumptions(spec)
     measured = mean_prompt_tokens(recipe.model, recipe.data, spec.dataset.max_prompt_tokens)
-    return Assumptions(
-        prompt_tokens=measured or default.prompt_tokens,
-        response_tokens=recipe.response_tokens or default.response_tokens,
-        held_out_prompts=recipe.data.num_held_out,
-    )
+    assumed = default_assumptions(spec, measured, recipe.response_tokens or 0)
+    return replace(assumed, held_out_prompts=recipe.data.num_held_out)
 
 
 def _check_response_tokens(recipe: Recipe, machine: Machine) -> None:
@@ -205,9 +199,8 @@ def _describe_machine(machine: Machine) -> str:
 
 
 def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine) -> Iterator[str]:
-    job = _as_it_runs(fields, recipe)
-    spec, assumed = job.spec, _assumptions(recipe, job.spec)
-    planned = estimate(job, shape, machine.gpu, assumed)
+    planned = _planned(recipe, fields, shape, machine)
+    spec, assumed = planned.job.spec, planned.assumed
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
     if planned.has_lead:
         split += f", up to {spec.algorithm.max_staleness} iterations ahead"
@@ -238,14 +231,13 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
             f"Its {num_updates} updates fit --gpu-hours {recipe.gpu_hours:g} by the most likely figure, which leaves "
             "out start-up, judging and checkpoints. To enforce a limit, set runPolicy.activeDeadlineSeconds."
         )
-    yield from _cheaper_fleet(recipe, job, shape, machine)
+    yield from _cheaper_fleet(recipe, planned, machine)
     yield from unmeasured_remarks(spec, shape)
 
 
-def _cheaper_fleet(recipe: Recipe, job: GVMTrainingJob, shape: ModelShape, machine: Machine) -> Iterator[str]:
+def _cheaper_fleet(recipe: Recipe, planned: Estimate, machine: Machine) -> Iterator[str]:
     """Notes if half of the GPUs, or a quarter and so on, would train the same job in far fewer GPU hours."""
-    assumed = _assumptions(recipe, job.spec)
-    best = planned = estimate(job, shape, machine.gpu, assumed)
+    best, job, shape = planned, planned.job, planned.shape
     usual = recipe if recipe.gpu_hours else replace(recipe, batch=None, max_iterations=None)
     batch = recipe_fields(usual, machine.num_gpus)[_BATCH]
     while (machine := replace(machine, num_gpus=machine.num_gpus // 2)).num_gpus:
@@ -254,7 +246,7 @@ def _cheaper_fleet(recipe: Recipe, job: GVMTrainingJob, shape: ModelShape, machi
             return
         if not recipe.gpu_hours:
             _, fields = _with_batch_and_length(usual, fields, shape, machine)
-        plan = estimate(_as_it_runs(fields, recipe), shape, machine.gpu, assumed)
+        plan = Estimate(_as_it_runs(fields, recipe), shape, machine.gpu, planned.assumed)
         if plan.gpu_hours <= _MUCH_CHEAPER * best.gpu_hours:
             best, saved, time = plan, 1 - plan.gpu_hours / planned.gpu_hours, plan.run_seconds / planned.run_seconds
             yield f"With --gpus {machine.num_gpus} it would cost {saved:.0%} less, and take {time:.1f} times as long."
@@ -264,7 +256,7 @@ def _recipe_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
     algorithm, data = spec.algorithm, recipe.data
     if data.evaluation_note:
         yield data.evaluation_note
-    num_samples = max(1, round(algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt))
+    num_samples = max(1, round(spec.batch_size))
     total = algorithm.max_iterations * num_samples / max(1, data.num_prompts)
     name = algorithm.name + (", a fitted baseline" if algorithm.fits_baseline else "")
     yield (

@@ -19,14 +19,13 @@ from gvm_checks.data_size import held_out_size, training_sizes
 from gvm_checks.model_configuration import read_configuration
 from gvm_checks.plan import remembered
 from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
-from gvm_checks.plan.estimate import check_gpus, estimate
+from gvm_checks.plan.estimate import Estimate, check_gpus
 from gvm_checks.plan.machine import DEFAULT_GPU, gpu_named
 from gvm_checks.plan.model_shape import ModelShape, model_shape
 from gvm_checks.plan.remedies import faults
-from gvm_checks.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
+from gvm_checks.plan.workload import ACCEPT_RATE, HELD_OUT_PROMPTS, default_assumptions
 from gvm_cli.job_argument import Overrides
 from gvm_cli.plan import tables
-from gvm_cli.plan.tables import unmeasured_remarks
 from gvm_cli.terminal import exit_on_problems, new_console, print_table, warn
 from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code
@@ -106,13 +105,11 @@ def plan(
         warn(["spec.sft: the time of its steps is not included"])
     if spec.environment is not None:
         warn(["spec.environment: the time of tools and agents, and of reading each turn's result, is not included"])
-    default = default_assumptions(spec)
     noted_prompt = remembered.mean_tokens(job, remembered.PROMPT_TOKENS, limit=spec.dataset.max_prompt_tokens)
     noted_response = remembered.mean_tokens(job, remembered.RESPONSE_TOKENS, limit=spec.rollout.max_response_tokens)
-    assumed = Assumptions(
-        prompt_tokens=prompt_tokens or noted_prompt or default.prompt_tokens,
-        response_tokens=response_tokens or noted_response or default.response_tokens,
-        held_out_prompts=held_out_size(spec) or default.held_out_prompts,
+    assumed = replace(
+        default_assumptions(spec, prompt_tokens or noted_prompt, response_tokens or noted_response),
+        held_out_prompts=held_out_size(spec) or HELD_OUT_PROMPTS,
         accept_rate=accept_rate,
         trained_share=trained_share,
         compute_share=compute_share,
@@ -120,14 +117,14 @@ def plan(
         network=network * 1e9 / 8,
         interconnect=interconnect * 1e9 / 8,
     )
-    estimated = estimate(job, shape, gpu_name, assumed)
-    problems = faults(job, shape, estimated, assumed)
-    remarks = [*unmeasured_remarks(spec, shape), *data_remarks]
+    estimated = Estimate(job, shape, gpu_name, assumed)
+    problems = faults(estimated)
+    remarks = [*tables.unmeasured_remarks(spec, shape), *data_remarks]
     if as_json:
-        typer.echo(json.dumps({**tables.as_object(shape, estimated, assumed, problems), "remarks": remarks}))
+        typer.echo(json.dumps({**tables.as_object(estimated, problems), "remarks": remarks}))
     else:
         console = new_console()
-        for line in (*tables.facts(shape, estimated, spec, assumed), *remarks):
+        for line in (*tables.facts(estimated), *remarks):
             console.print(line, soft_wrap=False)
         print_table(console, f"memory on {gpu_name}", tables.memory_table(estimated))
         if not problems:
@@ -180,17 +177,13 @@ def _plan_on_cpus(
     if prompt_tokens is None and not cpu_faults(spec, shape, room, 1 + response_tokens):  # short prompts would fit
         warn([f"{problem}, unless its prompts are shorter than their limit (--prompt-tokens)" for problem in problems])
         problems = []
-    remarks = list(unmeasured_remarks(spec, shape))
+    remarks = list(tables.unmeasured_remarks(spec, shape))
     if as_json:
         typer.echo(json.dumps({**tables.cpu_object(shape, estimated, room, problems), "remarks": remarks}))
     else:
         console = new_console()
-        console.print(
-            f"The job requests no GPUs, so it runs on CPUs. The policy ({shape.architecture}) has "
-            f"{shape.num_parameters:,} parameters.",
-            soft_wrap=False,
-        )
-        for line in remarks:
+        policy = f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters."
+        for line in (f"The job requests no GPUs, so it runs on CPUs. {policy}", *remarks):
             console.print(line, soft_wrap=False)
         print_table(console, "peak memory", tables.cpu_table(estimated.memory, {"this machine's total": room.memory}))
         print_table(console, "disk space", tables.cpu_table(estimated.disk, {"free in this folder": room.disk}))

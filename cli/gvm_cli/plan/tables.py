@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from gvm_api import resolved
 from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
@@ -35,8 +34,9 @@ def time_table(estimate: Estimate) -> Table:
     return [*rows, ("iteration", seconds(estimate.seconds), "", "")]
 
 
-def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumptions) -> list[str]:
+def facts(estimate: Estimate) -> list[str]:
     """Facts that are not in the tables."""
+    spec, shape = estimate.job.spec, estimate.shape
     work, at_once, concurrency = estimate.work, estimate.server.num_sequences, estimate.server.concurrency
     waiting = "" if at_once >= concurrency else ": the others wait if all are long"
     room = f", and draws up to {concurrency:,} (rollout.concurrency){waiting}"
@@ -53,7 +53,7 @@ def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumpt
         *([f"Shared prompts save {work.tokens_shared:,} of the trained tokens."] if work.tokens_shared else []),
         f"A server holds {at_once:,} sequences of full length at once{room}. "
         f"A response ends after {spec.rollout.max_response_tokens:,} tokens (rollout.maxResponseTokens).",
-        *([_traffic(estimate, assumed)] if work.bytes_between_nodes else []),
+        *([_traffic(estimate)] if work.bytes_between_nodes else []),
         *([f"Each pod of the learner offloads up to {offloaded} GB to host memory."] if estimate.offloaded else []),
         _storage(shape, spec),
     ]
@@ -70,9 +70,9 @@ def run_cost(estimate: Estimate) -> str:
     )
 
 
-def _traffic(estimate: Estimate, assumed: Assumptions) -> str:
+def _traffic(estimate: Estimate) -> str:
     sent = estimate.work.bytes_between_nodes
-    share = sent / assumed.interconnect / estimate.stages[1].seconds
+    share = sent / estimate.assumed.interconnect / estimate.stages[1].seconds
     return (
         f"Each of the learner's nodes sends {_gigabytes(sent)} GB per iteration, which takes {share:.0%} of the "
         f"training time: {'efficient' if share <= EFFICIENT_TRAFFIC else 'inefficient'}."
@@ -81,7 +81,7 @@ def _traffic(estimate: Estimate, assumed: Assumptions) -> str:
 
 def _storage(shape: ModelShape, spec: JobSpec) -> str:
     """The size of checkpoints, and whether the claim that a cluster creates has room for them."""
-    bytes_each = checkpoint_bytes(spec, shape, value_bytes=resolved.value_bytes(spec.model, on_gpu=True))
+    bytes_each = checkpoint_bytes(spec, shape)
     most = spec.max_checkpoints
     text = f"A checkpoint takes {_gigabytes(bytes_each)} GB, and up to {most} exist at once."
     if not (enough := needed_size(spec, bytes_each)):
@@ -105,9 +105,7 @@ def assumptions(assumed: Assumptions) -> str:
     )
 
 
-def as_object(
-    shape: ModelShape, estimate: Estimate, assumed: Assumptions, problems: Sequence[str]
-) -> Mapping[str, Any]:
+def as_object(estimate: Estimate, problems: Sequence[str]) -> Mapping[str, Any]:
     """The whole estimate for programs. Sizes are in bytes."""
     return {
         "gpu": estimate.gpu,
@@ -117,7 +115,7 @@ def as_object(
             "all": estimate.num_gpus,
         },
         "takes_turns": estimate.takes_turns,
-        "model": _model_object(shape),
+        "model": _model_object(estimate.shape),
         "learner_memory": {**estimate.learner.parts(), "peak": estimate.learner.peak},
         "offloaded_per_pod": estimate.offloaded,
         "server_memory": {**estimate.server.parts(), "num_sequences": estimate.server.num_sequences},
@@ -128,7 +126,7 @@ def as_object(
         "stages": [asdict(stage) for stage in estimate.stages],
         "allocation": asdict(estimate.allocation),
         "evaluation": asdict(estimate.evaluation),
-        "assumed": asdict(assumed),
+        "assumed": asdict(estimate.assumed),
         "problems": list(problems),
     }
 

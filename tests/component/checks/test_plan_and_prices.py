@@ -12,7 +12,7 @@ from gvm_api.cost import Sharing, prices_of
 from gvm_api.load import validate_job
 from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import API_VERSION, KIND
-from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.operations import size_of
 from gvm_checks.plan.workload import default_assumptions
@@ -36,7 +36,7 @@ def manifest(**sections):
 
 def sampling_seconds(config, **sections):
     job = validate_job(manifest(**sections))
-    return estimate(job, model_shape(config), "H100", default_assumptions(job.spec)).stages[0].seconds
+    return Estimate(job, model_shape(config), "H100", default_assumptions(job.spec)).stages[0].seconds
 
 
 @pytest.mark.parametrize(

@@ -267,8 +267,8 @@ def test_the_guess_for_a_state_space_layer_is_not_too_low_at_its_default_size(ki
 def test_a_sequence_on_a_server_also_needs_the_state_of_its_linear_attention():
     model, shape = model_and_shape("qwen3_5_text", SMALL | SMALL_HYBRID, torch.float32)
     recurrent, full = model(torch.zeros(1, 10, dtype=torch.long), use_cache=True).past_key_values.layers
-    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
-    planned = server_memory(spec, shape, longest=10, value_bytes=4, gpu_memory=10**10).cache_per_sequence
+    limits = {"dataset": {"path": "d", "maxPromptTokens": 5}, "rollout": {"maxResponseTokens": 5}}
+    planned = server_memory(JobSpec.model_validate({"model": {"path": "m"}} | limits), shape, 10**10).cache_per_sequence
     assert_covers(planned, full.keys.nbytes + full.values.nbytes + recurrent.recurrent_states[0].nbytes)
 
 

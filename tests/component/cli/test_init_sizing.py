@@ -15,7 +15,7 @@ from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.small_data import fitting_warnings
 from gvm_api.load import load_with_warnings, parse_job
 from gvm_checks.plan.cpus import estimate_on_cpus
-from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.learner import checkpoint_bytes
 from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import model_shape
@@ -129,8 +129,8 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     assert spec.learner.learning_rate == pytest.approx((3e-5 if spec.model.lora else 1e-6) * batches**0.5, rel=0.05)
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
     shape, assumed = model_shape(CONFIGS[name]), default_assumptions(spec)
-    _, updates, _ = estimate(accepted.job, shape, gpu, assumed).stages
-    stop = updates.seconds + checkpoint_bytes(spec, shape, value_bytes=2) / assumed.disk
+    _, updates, _ = Estimate(accepted.job, shape, gpu, assumed).stages
+    stop = updates.seconds + checkpoint_bytes(spec, shape) / assumed.disk
     grace = spec.learner.pod_template["spec"]["terminationGracePeriodSeconds"]
     assert stop < grace <= stop_seconds(spec.learner) <= spec.run_policy.startup_deadline_seconds - 1200
 
@@ -188,7 +188,7 @@ def test_lora_is_used_if_asked_or_if_nothing_else_fits(tmp_path, name, machine, 
 def test_a_fitted_baseline_is_planned_with_its_thinning_and_groups_of_four(tmp_path):
     text, _ = sized(tmp_path, "Qwen2.5-1.5B", choose_machine(8, "H100"), baseline="weighted")
     assumed = default_assumptions(spec := parse_job(text, source="job").spec)
-    work = workload(spec, model_shape(CONFIGS["Qwen2.5-1.5B"]), assumed, value_bytes=2)
+    work = workload(spec, model_shape(CONFIGS["Qwen2.5-1.5B"]), assumed)
     assert work.num_samples == 4096
     assert work.tokens_trained == round(0.8 * 4096 * (assumed.prompt_tokens + assumed.response_tokens))
     assert 0 < work.tokens_shared <= 0.8 * 4096 * assumed.prompt_tokens * 3 / 4
@@ -363,7 +363,7 @@ def test_the_recommended_job_keeps_its_gpus_busy(name, num_gpus):
     data, reward = DataPlan(path="org/data", question="prompt", answer="answer"), RewardPlan(type="math", note="")
     recipe = Recipe(model=Model(path=name, config=CONFIGS[name]), data=data, reward=reward, algorithm="grpo")
     job = parse_job(sized_job(recipe, Machine(num_gpus=num_gpus, gpu="H100"))[0], source="job")
-    planned = estimate(job, recipe.model.shape(), "H100", Assumptions(prompt_tokens=512, response_tokens=1536))
+    planned = Estimate(job, recipe.model.shape(), "H100", Assumptions(prompt_tokens=512, response_tokens=1536))
     assert planned.idle_share <= 0.25
 
 

@@ -20,7 +20,7 @@ from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.load import load_job, validate_job
 from gvm_api.spec import LoraSpec
 from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
-from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.machine import gpu_named
 from gvm_checks.plan.meta_model import inspect_model
 from gvm_checks.plan.model_shape import ModelShape, model_shape
@@ -323,7 +323,7 @@ def test_copies_of_the_model_in_one_server_count_like_servers(tmp_path: Path) ->
 def test_a_cache_of_a_given_size_takes_the_place_of_the_share(tmp_path: Path, given: int | str, size: int) -> None:
     args = {"kv-cache-memory-bytes": given, "gpu-memory-utilization": 0.01, "max-num-batched-tokens": "8K"}
     job = load_job(write_job(tmp_path, rollout={"engineArgs": args}))
-    estimated = estimate(job, model_shape(QWEN_1_5B), "A100-80", Assumptions(prompt_tokens=512, response_tokens=1536))
+    estimated = Estimate(job, model_shape(QWEN_1_5B), "A100-80", Assumptions(prompt_tokens=512, response_tokens=1536))
     assert estimated.server.cache == size
     assert estimated.servers_fit
 
@@ -366,8 +366,8 @@ def test_the_field_that_is_named_does_make_it_fit(tmp_path: Path) -> None:
     shape = model_shape(QWEN_1_5B)
     before = load_job(write_job(tmp_path, learner={"gradientCheckpointing": False}))
     after = load_job(write_job(tmp_path, learner={"gradientCheckpointing": True}))
-    assert faults(before, shape, estimate(before, shape, "A100-40", assumed), assumed)
-    assert not faults(after, shape, estimate(after, shape, "A100-40", assumed), assumed)
+    assert faults(Estimate(before, shape, "A100-40", assumed))
+    assert not faults(Estimate(after, shape, "A100-40", assumed))
 
 
 def test_gpus_that_cannot_share_the_heads_are_refused_with_the_most_that_can(tmp_path: Path) -> None:

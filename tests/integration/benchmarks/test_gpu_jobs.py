@@ -14,7 +14,7 @@ from tests.support.real_shapes import SHAPES
 
 from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.load import validate_job
-from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.workload import Assumptions
 
@@ -27,7 +27,7 @@ def test_a_job_is_valid_and_its_server_and_learner_fit_one_gpu_of_24_gb_together
     set_fields(job["spec"], JOBS[part])
     name, changes = OWN_MODELS.get(part, ("Qwen2.5-0.5B", {}))
     shape, assumed = model_shape({**SHAPES[name], **changes}), Assumptions(prompt_tokens=64, response_tokens=256)
-    estimated = estimate(validate_job(job), shape, "L4", assumed)
+    estimated = Estimate(validate_job(job), shape, "L4", assumed)
     assert estimated.servers_fit
     assert (
         sum(estimated.learner_parts.values()) + estimated.server.weights + estimated.server.cache

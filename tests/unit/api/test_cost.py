@@ -10,7 +10,7 @@ from gvm_api.cost import Prices, prices_of
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.load import validate_job
 from gvm_api.model_size import ModelSize
-from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.workload import default_assumptions
 
@@ -50,7 +50,7 @@ def test_prices_are_the_gpu_seconds_that_gvm_plan_charges_on_an_h100(model, roll
     learner = {"processesPerNode": 1, "resources": {"limits": {"nvidia.com/gpu": 1}}}  # prices leave out traffic
     job = example(PAPER, model=model, rollout=rollout, learner=learner, algorithm={"oldLogprobs": "rollout"})
     assumed = replace(default_assumptions(job.spec), counts_savings=False)
-    plan = estimate(job, model_shape(QWEN_1_5B), "H100", assumed)
+    plan = Estimate(job, model_shape(QWEN_1_5B), "H100", assumed)
     sampling, training, _ = (stage.seconds for stage in plan.stages)
     planned = training / plan.work.tokens_trained / (plan.num_server_gpus * sampling / plan.work.tokens_generated)
     assert prices_of(job.spec, QWEN_1_5B).trained == pytest.approx(planned, rel=0.05)  # two digits, and the prefill
@@ -58,7 +58,7 @@ def test_prices_are_the_gpu_seconds_that_gvm_plan_charges_on_an_h100(model, roll
 
 def test_a_hand_over_costs_what_gvm_plan_charges_for_it() -> None:
     shared, apart = (example(PAPER, rollout={"colocate": colocate}) for colocate in (True, False))
-    plan = estimate(shared, model_shape(QWEN_1_5B), "H100", default_assumptions(shared.spec))
+    plan = Estimate(shared, model_shape(QWEN_1_5B), "H100", default_assumptions(shared.spec))
     seconds = hand_over_seconds(plan.learner.persistent, plan.server.weights)
     in_tokens = seconds / plan.stages[0].seconds * plan.work.tokens_generated
     assert prices_of(shared.spec, QWEN_1_5B).hand_over == pytest.approx(in_tokens, rel=0.05)
@@ -77,7 +77,7 @@ def test_the_plan_counts_a_hand_over_for_each_turn_of_a_colocated_learner(alloca
     in_turns = {"colocate": True, "engineArgs": {"enable-sleep-mode": True}}
     job = example(PAPER, rollout=in_turns).model_dump(mode="json", by_alias=True, exclude_unset=True)
     job = validate_job(job | {"spec": job["spec"] | {"allocation": allocation}})
-    plan = estimate(job, model_shape(QWEN_1_5B), "H100", default_assumptions(job.spec))
+    plan = Estimate(job, model_shape(QWEN_1_5B), "H100", default_assumptions(job.spec))
     moving = plan.stages[2].seconds - plan.server.weights / 2e9
     assert moving == pytest.approx(expected * hand_over_seconds(plan.learner.persistent, plan.server.weights))
 

@@ -9,7 +9,7 @@ from public_configs import CONFIGS
 from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE, SLEEP_MODE
 from gvm_api.load import validate_job
-from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.remedies import faults
 from gvm_checks.plan.server_options import options_beside_learner
@@ -24,8 +24,8 @@ def plan(model, gpu, *, staleness=0, tokens=1024, options=None, **learner):
     manifest = new_job(rollout=rollout, learner=GPU | learner)
     manifest["spec"] |= {"algorithm": algorithm, "allocation": {}}
     job, shape = validate_job(manifest), model_shape(CONFIGS[model])
-    planned = estimate(job, shape, gpu, assumed := default_assumptions(job.spec))
-    return planned, faults(job, shape, planned, assumed), options_beside_learner(job.spec, shape, GPUS[gpu].memory)
+    planned = Estimate(job, shape, gpu, default_assumptions(job.spec))
+    return planned, faults(planned), options_beside_learner(job.spec, shape, GPUS[gpu].memory)
 
 
 def test_roles_that_stay_fit_together_and_move_nothing_and_servers_decide_the_same():

@@ -18,7 +18,7 @@ LONG_PROMPTS = Assumptions(prompt_tokens=1000, response_tokens=100, trained_shar
 def groups_of_four(tokens=8192, **algorithm):
     return JobSpec.model_validate(
         {
-            "model": {"path": "org/model"},
+            "model": {"path": "org/model", "dtype": "bfloat16"},
             "dataset": {"path": "org/data", "maxPromptTokens": 1000},
             "algorithm": {"name": "grpo", "promptsPerIteration": 64, "replay": {"responsesPerIteration": 0}}
             | algorithm,
@@ -31,7 +31,7 @@ def groups_of_four(tokens=8192, **algorithm):
 
 @pytest.mark.parametrize(("tokens", "times_computed"), [(8192, 1), (1775, 1), (1400, 2), (1100, 4)])
 def test_a_prompt_is_computed_once_in_each_micro_batch_of_its_group(tokens, times_computed):
-    work = workload(groups_of_four(tokens), SHAPE, LONG_PROMPTS, value_bytes=2)
+    work = workload(groups_of_four(tokens), SHAPE, LONG_PROMPTS)
     assert work.tokens_trained - work.tokens_shared == 64 * (times_computed * 1000 + 4 * 100)
 
 
@@ -45,13 +45,13 @@ def test_a_prompt_is_computed_once_in_each_micro_batch_of_its_group(tokens, time
 )
 def test_nothing_is_saved_where_the_learner_does_not_share(shape, prompt_tokens):
     assumed = replace(LONG_PROMPTS, prompt_tokens=prompt_tokens)
-    assert workload(groups_of_four(), shape, assumed, value_bytes=2).tokens_shared == 0
+    assert workload(groups_of_four(), shape, assumed).tokens_shared == 0
 
 
 def test_prompt_sharing_saves_equally_for_policy_reference_and_teacher():
     spec, shape = groups_of_four(klCoefficient=0.1), replace(SHAPE, auxiliary=(model_shape(CONFIGS["Qwen2-7B"]),))
     shared, apart = (
-        training(spec, shape, GPUS["H100"], workload(spec, shape, assumed, value_bytes=2), assumed).seconds
+        training(spec, shape, GPUS["H100"], workload(spec, shape, assumed), assumed).seconds
         for assumed in (LONG_PROMPTS, replace(LONG_PROMPTS, counts_savings=False))
     )
     assert apart / shared == pytest.approx(4400 / 1400, rel=0.01)
