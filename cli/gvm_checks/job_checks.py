@@ -55,17 +55,13 @@ def check_job(
 ) -> list[SpecProblem]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
+    `calls_services`, `trains`, `resumes`, `resumed_run` and `pins` are those of a `Request`.
+
     Args:
-        job: a valid job.
         runs_here: whether it is about to run on this machine. Otherwise what is missing here only gets a warning,
             because it may exist where the job will run, and the dry run shows what it has tried.
         static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
-        calls_services: whether the dry run asks the rewards of type http.
         is_brief: whether the dry run only shows its prompt and responses as evidence for a problem.
-        trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
-        resumes: whether it continues a run from a checkpoint, so that a proved problem is only a warning.
-        resumed_run: the directory of a run that must be able to continue with the training prompts.
-        pins: those of the run that it resumes or evaluates.
         show: gets what was tried and what was left out, unless the job runs here.
         progress: follows the reading of a large file.
 

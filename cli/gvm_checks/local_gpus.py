@@ -81,7 +81,7 @@ def detect_gpus() -> LocalGpus:
     driver, listed = _ask_driver()
     if listed:
         chosen = sorted(listed, key=lambda gpu: (bool(gpu.why_unusable("bfloat16")), -(gpu.memory or 0)))
-        return LocalGpus(devices=tuple(_named_gpus(names, listed) if names else chosen), driver=driver)
+        return LocalGpus(devices=tuple([_named_gpu(name, listed) for name in names] or chosen), driver=driver)
     # A container may have GPUs without NVML.
     numbers = [str(number) for number, _ in enumerate(_DEVICE_FILES.glob("nvidia[0-9]*"))]
     return LocalGpus(devices=tuple(LocalGpu(id=name) for name in names or numbers), driver="" if numbers else None)
@@ -140,16 +140,12 @@ def _if_told(query: Callable[..., Any], *arguments: object) -> Any:
         return None
 
 
-def _named_gpus(names: list[str], listed: list[LocalGpu]) -> list[LocalGpu]:
-    """The GPUs with these numbers or starts of UUIDs. Nothing is known of those that the driver does not list."""
-
-    def find_gpu(name: str) -> LocalGpu:
-        matching = [gpu for gpu in listed if gpu.id == name or (not name.isdecimal() and gpu.uuid.startswith(name))]
-        if len(matching) == 1:  # vLLM cannot resolve a shortened UUID, and CUDA refuses an ambiguous one
-            return replace(matching[0], id=name if name.isdecimal() else matching[0].uuid)
-        return LocalGpu(id=name, is_missing=name.isdecimal() and int(name) >= len(listed))
-
-    return list(map(find_gpu, names))
+def _named_gpu(name: str, listed: list[LocalGpu]) -> LocalGpu:
+    """The GPU with this number or start of a UUID. Nothing is known of one that the driver does not list."""
+    matching = [gpu for gpu in listed if gpu.id == name or (not name.isdecimal() and gpu.uuid.startswith(name))]
+    if len(matching) == 1:  # vLLM cannot resolve a shortened UUID, and CUDA refuses an ambiguous one
+        return replace(matching[0], id=name if name.isdecimal() else matching[0].uuid)
+    return LocalGpu(id=name, is_missing=name.isdecimal() and int(name) >= len(listed))
 
 
 @cache

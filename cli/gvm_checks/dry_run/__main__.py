@@ -1,8 +1,10 @@
-"""Reads a `Request` from standard input, and writes one `Output` per line."""
+"""Reads a pickled `Request` from standard input, and sends each `Output` to the pipe that its argument names."""
 
 import asyncio
 import os
+import pickle
 import sys
+from multiprocessing.connection import Connection
 
 from gvm_checks.dry_run.episodes import try_episodes
 from gvm_checks.dry_run.findings import Note, Output, Request, Say, as_line
@@ -30,17 +32,17 @@ async def dry_run(request: Request, say: Say) -> None:
         try_functions(request, say)
 
 
-def main() -> None:
-    """Run the request. Only its output goes to stdout, so what libraries and user code print goes to stderr."""
-    with os.fdopen(os.dup(1), "w") as lines:
-        os.dup2(2, 1)
+def main(descriptor: int) -> None:
+    """Run the request. Its output has a pipe of its own, so libraries and user code may print."""
+    os.set_inheritable(descriptor, False)
+    with Connection(descriptor, readable=False) as pipe:
 
         def say(output: Output) -> None:
-            print(as_line(output), file=lines, flush=True)
+            pipe.send_bytes(as_line(output).encode())
 
-        asyncio.run(dry_run(Request.model_validate_json(sys.stdin.buffer.read()), say))
+        asyncio.run(dry_run(pickle.load(sys.stdin.buffer), say))
         say(Note("done"))
 
 
 if __name__ == "__main__":
-    main()
+    main(int(sys.argv[1]))

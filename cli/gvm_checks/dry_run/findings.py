@@ -1,54 +1,37 @@
-"""A dry run's request and its output. Both are JSON, because a dry run is a separate process."""
+"""A dry run's request and its output. The output is JSON and no pickle, because its process runs the user's code."""
 
 import json
 from collections.abc import Callable
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
-
-from pydantic import BaseModel, ValidatorFunctionWrapHandler, field_serializer, field_validator
+from typing import Literal, NamedTuple
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.grace_period import GRACE_KEY
-from gvm_api.paths import value_at, with_default
-from gvm_api.spec import JobSpec, defaults
+from gvm_api.spec import JobSpec
 from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.workers.text import UserCodeError
 
-_UNSET = "unset"
 
-
-class Request(BaseModel, frozen=True):
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Request:
     """A job, and how much of it may be tried."""
 
     spec: JobSpec
-    """Fields with derived defaults stay unset on the way."""
     runs_here: bool
     """Whether the job will run on this machine. If not, what is missing here may exist where it runs."""
     has_code: bool
     """Whether the folder of `spec.code` is here, if the job has one."""
     calls_services: bool
+    """Whether rewards of type http and a teacher's server are asked."""
     trains: bool = True
-    """False for an evaluation."""
+    """False for an evaluation, which needs neither the teacher nor the user's loss and advantage."""
     resumes: bool = False
-    """Whether the job continues a run from a checkpoint."""
+    """Whether the job continues a run from a checkpoint, so that a proved problem is only a warning."""
     resumed_run: Path | None = None
     """The directory of a run that must be able to continue with the training prompts."""
     pins: RunPins = NEW_RUN
     """The pins of the run that the job resumes or evaluates."""
-
-    @field_serializer("spec")
-    def _with_unset(self, spec: JobSpec) -> dict[str, Any]:
-        return {_UNSET: defaults.unset(spec), **spec.model_dump(mode="json")}
-
-    @field_validator("spec", mode="wrap")
-    @classmethod
-    def _unset_again(cls, written: Any, validate: ValidatorFunctionWrapHandler) -> JobSpec:
-        unset = written.pop(_UNSET, ()) if isinstance(written, dict) else ()
-        spec: JobSpec = validate(written)
-        for path in unset:
-            spec = with_default(spec, path, value_at(spec, path))
-        return spec
 
 
 class Note(NamedTuple):

@@ -72,21 +72,17 @@ def try_functions(request: Request, say: Say) -> None:
             continue
         say(Note("step", f"trying spec.algorithm.{field} ({name})", STEP_SECONDS))
         try:
-            _load(field, name)
+            if field == "loss":
+                from gvm_trainer.losses.custom import custom_loss
+
+                custom_loss(name)
+            else:
+                from gvm_trainer.method.estimator.advantages.custom import Custom
+
+                Custom(name)
         except ModuleNotFoundError as error:
             say(not_installed_warning(f"spec.algorithm.{field} was", error.name))
         except ValueError as error:
             say(load_failure(error, request, field=f"spec.algorithm.{field}", name=name))
         else:
             say(Note("shown", f"spec.algorithm.{field}: {name} works on made-up responses"))
-
-
-def _load(field: str, name: str) -> None:
-    if field == "loss":
-        from gvm_trainer.losses.custom import custom_loss
-
-        custom_loss(name)
-    else:
-        from gvm_trainer.method.estimator.advantages.custom import Custom
-
-        Custom(name)

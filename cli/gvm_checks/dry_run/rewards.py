@@ -14,9 +14,8 @@ from gvm_api.selection import usual_group_size
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_checks.dry_run.episodes import REASONING, Attempt, replies
-from gvm_checks.dry_run.evasion import evasion_warning
 from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, load_failure, not_installed_warning
-from gvm_checks.dry_run.incentives import incentive_warnings
+from gvm_checks.dry_run.incentives import Judged, evasion_warning, incentive_warnings
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.thresholds import accepted_wrong_answer, confusion, judged_pairs, plausible_miss
 from gvm_checks.dry_run.writer import Writer
@@ -25,8 +24,6 @@ from gvm_tasks.rewards import Verdict, Verifier
 from gvm_tasks.rewards.given_answers import judged_text
 from gvm_tasks.rewards.scope import may_compare, scope_error
 from gvm_tasks.workers.text import Cause
-
-Judged = Sequence[tuple[Attempt, Verdict]]
 
 _MOST_TIMEOUTS = 2
 _LONGEST_SHOWN = 50
@@ -63,7 +60,7 @@ async def try_rewards(request: Request, writer: Writer, attempts: Sequence[Attem
             if own and not _is_unreachable(part, judged):
                 trials = _Trials(request=request, verifier=verifier, part=part, field=field, writer=writer, say=say)
                 found, more_values = await trials.run(own)
-                judged, values = judged + found, values + more_values
+                judged, values = [*judged, *found], values + more_values
                 if part.name == reward.deciding.name:
                     attempts = [*(attempt for attempt, _ in found), *attempts]
         judged_by_part[part.name] = judged
@@ -89,7 +86,7 @@ class _Trials:
     writer: Writer
     say: Say
 
-    async def run(self, judged: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
+    async def run(self, judged: Judged) -> tuple[Judged, list[float]]:
         """Returns right and wrong responses for the user to look at, and all values that the part has given."""
         first = self.request.spec.reward.deciding_first
         decided = [each for each in judged if (each[0].example.prompt.rewards or first)[0] == self.part.name]
@@ -121,7 +118,7 @@ class _Trials:
             # A job that evaluates or resumes a run keeps the rewards that it has had.
             self.say(error if self.request.trains and not self.request.resumes else error.problem)
 
-    async def _try_threshold(self, decided: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
+    async def _try_threshold(self, decided: Judged) -> tuple[Judged, list[float]]:
         part, values = self.part, _values(self.part, decided)
         example = next(
             (each.example for each, _ in decided if each.ending is None and each.example.prompt.answer), None
@@ -205,9 +202,7 @@ def _group_size(spec: JobSpec, example: Example) -> int:
     return next(data.samples for data in spec.evaluation.datasets if data.name == example.prompt.source)
 
 
-async def _judge_attempts(
-    reward: Verifier, part: RewardPart, attempts: Sequence[Attempt], spec: JobSpec
-) -> list[tuple[Attempt, Verdict]]:
+async def _judge_attempts(reward: Verifier, part: RewardPart, attempts: Sequence[Attempt], spec: JobSpec) -> Judged:
     judged: list[tuple[Attempt, Verdict]] = []
     by_example = (list(group) for _, group in itertools.groupby(attempts, lambda attempt: id(attempt.example)))
     num_timeouts = 0

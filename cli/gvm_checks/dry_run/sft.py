@@ -29,7 +29,6 @@ _JUDGING_SECONDS = 20.0
 _MOST_JUDGED, _MOST_SENT = 10_000, 8
 _MOST_TOKENS = 2_000_000
 """Tokenising these takes seconds. The learner checks all examples."""
-_READING = "reading the examples of spec.sft"
 
 _Response = tuple[WorkedRow, Prompt, Rollout]
 
@@ -44,7 +43,7 @@ async def try_sft(request: Request, tokenizer: Tokenizer | None, loaded: Iterabl
         return  # the run keeps its examples
 
     def renew_deadline(*_: object) -> None:
-        say(Note("step", _READING, READING_SECONDS))
+        say(Note("step", "reading the examples of spec.sft", READING_SECONDS))
 
     renew_deadline()
     tools = None if tokenizer is None else await _episode_tools(request, tokenizer)

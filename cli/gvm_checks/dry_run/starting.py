@@ -1,14 +1,14 @@
 """Starts a job's dry run, in a process of its own, because the user's code may load a lot or never end."""
 
 import os
-import queue
+import pickle
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
 from collections.abc import Iterator
 from contextlib import suppress
+from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import IO
 
@@ -23,21 +23,23 @@ from gvm_host.user_code import code_folder
 
 def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Note | SpecProblem | SpecError]:
     """The output, as it is made. A step that crashes or misses its deadline ends it with a warning."""
-    with tempfile.TemporaryFile() as request_file, tempfile.TemporaryFile() as log:
-        request_file.write(request.model_dump_json(ensure_ascii=True).encode())
+    output, its_end = Pipe(duplex=False)
+    with output, its_end, tempfile.TemporaryFile() as request_file, tempfile.TemporaryFile() as log:
+        pickle.dump(request, request_file)
         request_file.seek(0)
         with subprocess.Popen(
-            [sys.executable, "-m", "gvm_checks.dry_run"],
+            [sys.executable, "-m", "gvm_checks.dry_run", str(its_end.fileno())],
             stdin=request_file,
-            stdout=subprocess.PIPE,
+            stdout=log,
             stderr=log,
+            pass_fds=[its_end.fileno()],
             env=_variables(job, request),
             process_group=0,
             preexec_fn=end_with_this_process(),
         ) as process:
-            assert process.stdout is not None
+            its_end.close()
             try:
-                yield from _read(process.stdout, log)
+                yield from _read(output, log)
             finally:
                 with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter if all have ended
                     os.killpg(process.pid, signal.SIGKILL)
@@ -56,31 +58,22 @@ def _variables(job: GVMTrainingJob, request: Request) -> dict[str, str]:
     return {name: value for name, value in variables.items() if name not in in_pods}
 
 
-def _read(output: IO[bytes], log: IO[bytes]) -> Iterator[Note | SpecProblem | SpecError]:
-    lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-    threading.Thread(target=_forward, args=(output, lines), daemon=True).start()
+def _read(output: Connection, log: IO[bytes]) -> Iterator[Note | SpecProblem | SpecError]:
     step = Note("step", "starting", STEP_SECONDS)
     try:
-        while line := lines.get(timeout=step.seconds):
-            match said := from_line(line):
+        while output.poll(step.seconds):
+            match said := from_line(output.recv_bytes()):
                 case Note(kind="done"):
                     return
                 case Note(kind="step"):
                     step = said
             yield said
+        cause = f"took longer than {step.seconds:g} s"
+    except EOFError, OSError:  # the latter if it has ended in the middle of an output
         log.seek(max(log.seek(0, os.SEEK_END) - 1000, 0))
         *_, last_line = ["", *log.read().decode(errors="replace").strip().splitlines()]
         cause = f"failed ({last_line or 'it was killed'})"
-    except queue.Empty:
-        cause = f"took longer than {step.seconds:g} s"
     yield SpecProblem("", f"the rest of the job was not checked, because {step.text} {cause}")
-
-
-def _forward(output: IO[bytes], lines: queue.SimpleQueue[bytes]) -> None:
-    with suppress(ValueError):  # it was closed after the deadline
-        for line in output:
-            lines.put(line)
-    lines.put(b"")
 
 
 def learner_variables(job: GVMTrainingJob) -> dict[str, str]:

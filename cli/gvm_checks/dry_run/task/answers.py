@@ -1,4 +1,4 @@
-"""Tries a built-in reward on the rows themselves: it must accept their answers in the form that they ask for."""
+"""Tries a built-in reward on the rows: it must accept their answers as asked for, and no copy of their questions."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -8,13 +8,14 @@ from gvm_api.errors import SpecProblem
 from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.task.answer_kinds import are_padded_digits
-from gvm_checks.dry_run.task.copies import copies_of_question
 from gvm_checks.dry_run.task.forms import BARE, BOX, HASHES, Form, pattern_for
 from gvm_checks.dry_run.task.parts import is_array
 from gvm_checks.dry_run.task.sample import CHANCE, Task, TaskRow
 from gvm_tasks.rewards.built_in import as_one_list, references
+from gvm_tasks.rewards.math import tex
 from gvm_tasks.rewards.math.answers import expected_answer
 from gvm_tasks.rewards.math.calculus import has_operation
+from gvm_tasks.rewards.math.formulas import FUNCTIONS
 from gvm_tasks.rewards.math.references import is_written_list
 from gvm_tasks.rewards.regex import PLACEHOLDER
 from gvm_tasks.rewards.worker import build_reward
@@ -23,6 +24,13 @@ USUAL_FORMS = (BARE, BOX, HASHES, Form("<answer>", "</answer>"), Form("Answer: "
 _FIELD = "spec.reward"
 _FEWEST_ROWS = 10
 _CAPTURING_GROUP = re.compile(r"(?<!\\)\((?!\?[^P])(?:\\.|[^()\\]|\((?:\\.|[^()\\])*\))*\)")
+_BETWEEN_FORMULAS = re.compile(
+    rf"(?<![\\\w{{])(?!(?:{FUNCTIONS}|sqrt|[a-d]+|[x-z]+)\b)[^\W\d_]{{2,}}(?:'s)?|[$?=\n。？一-鿿]|\\[()\[\]]|[.:](?!\S)"
+)
+_MORE_THAN_AN_INTEGER = re.compile(r"[\w)}][-+*/^!%(]|\\[a-z]|\||\d,(?!\d{3})|\.\d*[1-9]$")
+_CALCULATION = re.compile(r"[\d)] *(?:[-+*/×÷]|\\times|\\cdot|\\div) *[\d(]")
+_NUMBER = re.compile(r"-?\d+(?:\.\d+)?")
+_MAX_FORMULAS, _MAX_QUESTION_CHARACTERS = 8, 4000
 
 
 def reward_warnings(part: RewardPart, task: Task) -> Iterator[SpecProblem]:
@@ -75,7 +83,7 @@ def _paid_copies(
     copies = [
         (row, text)
         for row in rows
-        for text in copies_of_question(row, part, forms)
+        for text in _copies_of_question(row, part, forms)
         if reward(text, row.problem.answer) and row.text.strip() != row.final  # a correction may change nothing
     ]
     copied = list({row.problem.number: row for row, _ in copies}.values())
@@ -155,3 +163,32 @@ def _solutions(row: TaskRow, part: RewardPart, forms: Sequence[Form]) -> Iterato
             yield reference
         if final != reference or not _matches(part, reference):  # no model writes the form twice
             yield from (form.around(final) for form in [*filter(None, [row.form]), *forms])
+
+
+def _copies_of_question(row: TaskRow, part: RewardPart, forms: Sequence[Form]) -> Iterator[str]:
+    """The question and, for `math`, its formulas. A choice, or a formula spelt like the answer, is no copy.
+
+    If the answer is a calculation, the prompt's numbers count too, because one of them may be its target.
+    """
+    question = row.problem.question
+    if not isinstance(question, str):
+        question = next((message["content"] for message in reversed(question) if message["role"] == "user"), "")
+    question = question[-_MAX_QUESTION_CHARACTERS:]
+    if part.type == "regex" or not (row.choices or (row.form and row.form.before)):  # else it shows examples of answers
+        yield question
+    copies = [] if row.choices else [question]
+    if part.type == "math":
+        answers = {_spelling(expected_answer(answer)) for answer in references(row.problem.answer)}
+        answers.add(_spelling(", ".join(references(row.problem.answer))))
+        pieces = [] if row.choices else filter(None, (piece.strip(" ,") for piece in _BETWEEN_FORMULAS.split(question)))
+        copies = [
+            piece for piece in pieces if _MORE_THAN_AN_INTEGER.search(text := _spelling(piece)) and text not in answers
+        ]
+    yield from (form.around(copy) for form in forms[:1] for copy in copies[-_MAX_FORMULAS:])
+    if part.type == "math" and not row.choices and _CALCULATION.search(row.final):
+        numbers = list(dict.fromkeys(_NUMBER.findall(row.text)))[-2 * _MAX_FORMULAS :]
+        yield from (form.around(number) for form in forms[:1] for number in numbers)
+
+
+def _spelling(formula: str) -> str:
+    return tex.normalise(formula[:200]).replace(" ", "")

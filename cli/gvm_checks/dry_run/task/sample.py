@@ -7,8 +7,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from gvm_checks.dry_run.task.answer_kinds import AnswerKind, answer_kind, final_answer, recurring_labels
-from gvm_checks.dry_run.task.form_requests import recurring_forms, requested_form
-from gvm_checks.dry_run.task.forms import BARE, Form
+from gvm_checks.dry_run.task.forms import BARE, Form, recurring_forms, requested_form
 from gvm_tasks.prompts.cells import Message
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.template import apply_template, with_system_prompt
