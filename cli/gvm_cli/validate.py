@@ -62,8 +62,7 @@ def _derived(stated: JobSpec, sizes: Sequence[int | None]) -> str:
     spec = fitted(stated, largest_draw(stated, list(filter(None, sizes)))) if all(sizes) else stated
     written = spec.model_dump(mode="json", exclude_none=True)
     written["evaluation"]["datasets"] = [{"name": data.name} for data in spec.evaluation.datasets]
-    batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
-    written["algorithm"].setdefault("samplesPerIteration", round(batch))  # also if the job gives its budget per prompt
+    written["algorithm"].setdefault("samplesPerIteration", round(spec.batch_size))  # also with a budget per prompt
     sections: dict[str, list[str]] = {}
     for section, name in (path.split(".") for path in defaults.unset(stated)):
         if name in written[section]:

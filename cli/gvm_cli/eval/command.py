@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
@@ -27,6 +26,9 @@ from gvm_cli.trials.running import AsJson, InCluster, Namespace, Timeout, findin
 from gvm_operator.children.site import RUN_DIR
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import pins_of_model
+
+type _Plan = tuple[dict[Model, GVMTrainingJob], Path | None]
+"""The job of each model, and the run on whose held-out rows all of them are measured."""
 
 
 @exit_on_problems()
@@ -103,15 +105,17 @@ def evaluate(
             run_dir = Path(RUN_DIR, job.metadata.name)
         job = with_sets(job, sets, {"split": split, "limit": limit, "samples": samples, "temperature": temperature})
         if is_here:
-            plan = _plan_here(job, model_paths, run_dir)
+            base = Path("runs", job.metadata.name)
+            beside = run_dir or find_run(base, job=job, is_named=False) or base
+            jobs, source_run = _plan_here(job, model_paths, beside, named_run=run_dir)
         else:
-            plan = _plan_in_cluster(job, model_paths, run_dir if is_run else None)
-        variables = {name: str(value) for name, value in {EVAL_RUN: plan.run_dir, EVAL_LIMIT: limit}.items() if value}
+            jobs, source_run = _plan_in_cluster(job, model_paths, run_dir if is_run else None)
+        variables = {name: str(value) for name, value in {EVAL_RUN: source_run, EVAL_LIMIT: limit}.items() if value}
         results: dict[str, Evaluated] = {}
         try:
-            for model, model_job in plan.jobs.items():
+            for model, model_job in jobs.items():
                 copy = trial_job(model_job, "eval", timeout=timeout, variables=variables)
-                outcome = run_trial(copy, beside=plan.beside, namespace=namespace, timeout=timeout)
+                outcome = run_trial(copy, beside=beside if is_here else None, namespace=namespace, timeout=timeout)
                 result = finding_of(outcome, Evaluated, "an evaluation")
                 results[model.name] = result.model_copy(update={"iteration": model.iteration or result.iteration})
                 if keep:
@@ -121,15 +125,6 @@ def evaluate(
         finally:  # one model's failure must not cost the results of those before it
             if results:
                 _print(results, as_json=as_json)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class _Plan:
-    jobs: dict[Model, GVMTrainingJob]
-    run_dir: Path | None
-    """The run on whose held-out rows all models are measured."""
-    beside: Path | None = None
-    """See `run_trial`."""
 
 
 def _rebase_path(start: Path, path: str) -> str:
@@ -154,9 +149,7 @@ def _job_in_cluster(name: Path, namespace: str | None) -> tuple[GVMTrainingJob, 
     return stored_job(manifest, skips_unknown=False), read_status(manifest).progress.best_checkpoint
 
 
-def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None) -> _Plan:
-    base = Path("runs", job.metadata.name)
-    run_dir = named_run or find_run(base, job=job, is_named=False) or base
+def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], run_dir: Path, *, named_run: Path | None) -> _Plan:
     models = [
         Model(name=path, path=path) if path == job.spec.model.path else model_here(path, run_dir=run_dir)
         for path in model_paths
@@ -174,7 +167,7 @@ def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path 
     is_guessed = named_run is None and source_run == run_dir.absolute()  # job files with one name share their runs
     if is_guessed and (paths := RunDirectory(run_dir).read_job().spec.dataset.paths) != job.spec.dataset.paths:
         warn([f"{run_dir} is the newest run of this name, but trained on {paths!r}; choose another with --run-dir"])
-    return _Plan(jobs=jobs, run_dir=source_run, beside=run_dir)
+    return jobs, source_run
 
 
 def _plan_in_cluster(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None) -> _Plan:
@@ -185,7 +178,7 @@ def _plan_in_cluster(job: GVMTrainingJob, model_paths: Sequence[str], named_run:
         model: with_model(job, model.path, volume_of=run_dir.name if (run_dir := model.run_dir or source_run) else None)
         for model in models
     }
-    return _Plan(jobs=jobs, run_dir=source_run)
+    return jobs, source_run
 
 
 def _check(job: GVMTrainingJob) -> list[SpecProblem]:

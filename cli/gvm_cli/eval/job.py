@@ -22,10 +22,7 @@ _COLUMNS = ("promptField", "answerField", "idField", "imageField")
 def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str, object]) -> GVMTrainingJob:
     """The job with these evaluation sets, by default its own, in all of which `fields` are changed unless None.
 
-    Args:
-        job: the user's job.
-        datasets: names of the job's evaluation sets, or paths. Those are read and answered like its first set.
-        fields: by their names in a job file.
+    `datasets` are names of the job's sets, or paths, which are read and answered like its first set.
 
     Raises:
         InvalidJobError: there is no set, or the fields do not fit together.

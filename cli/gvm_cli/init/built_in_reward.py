@@ -1,6 +1,7 @@
 """Chooses `math` or `exact` if the answers justify it, with the pattern and the instruction that the prompts need."""
 
 import re
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -9,13 +10,14 @@ from gvm_api.spec import RewardSpec
 from gvm_api.spec.reward import Difference
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.task.answers import misjudged_rows
-from gvm_checks.dry_run.task.sample import Task
-from gvm_cli.init.answer_form import IN_A_BOX, exact_form, marked_pattern, math_form, requested_forms
+from gvm_checks.dry_run.task.forms import BARE, BOX, Form, pattern_for
+from gvm_checks.dry_run.task.parts import is_array
+from gvm_checks.dry_run.task.sample import CHANCE, Task
 from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan
 from gvm_cli.init.question import OpenQuestionError
 from gvm_tasks.rewards.built_in import references
 from gvm_tasks.rewards.exact import comparable, expected_texts
-from gvm_tasks.rewards.math.answers import single_letter
+from gvm_tasks.rewards.math.answers import readings, single_letter
 
 _NUMBER, _LAST_NUMBER = re.compile(r"-?\d+(?:\.\d*[1-9])?"), r"(-?\d+(?:\.\d+)?)\D*$"
 _SYMBOLS = re.compile(r"[a-z][A-Z]|^\S*[A-Za-z][\d()=#@+[\]]+[A-Za-z]\S*$")
@@ -23,6 +25,8 @@ _SYMBOLS = re.compile(r"[a-z][A-Z]|^\S*[A-Za-z][\d()=#@+[\]]+[A-Za-z]\S*$")
 _NAMES: dict[Difference, str] = {"case": "letter case", "fullStop": "a final full stop", "order": "order"}
 _ALL_PARTS = "If the answer has several parts, give all of them, separated by commas."
 _OWN = "give --reward module:function or the URL of a service"
+_IN_A_BOX = r"Please reason step by step, and put your final answer within \boxed{}."
+_OTHERWISE = "Unless the question asks for another form,"
 
 
 def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool]) -> RewardPlan:
@@ -33,7 +37,7 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
         ValueError: it would pay copies of the questions.
     """
     if (task := data.task) is None:
-        plan = RewardPlan(type=option or "math", instruction=IN_A_BOX * (option != "exact"), note="")
+        plan = RewardPlan(type=option or "math", instruction=_IN_A_BOX * (option != "exact"), note="")
     else:
         plan = _with_form(option or _justified_type(task), task, is_named=bool(option))
         plan = plan if option else replace(plan, note=f", for answers such as {quoted(task.rows[0].final, 40)}")
@@ -42,7 +46,7 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
     if data.parts in ("all", "ordered") and can_be_told(_ALL_PARTS):
         plan = replace(plan, instruction=f"{plan.instruction} {_ALL_PARTS}".strip())
     if task and plan.instruction and not can_be_told(plan.instruction):
-        are_numbers = plan.instruction == IN_A_BOX and all(_NUMBER.fullmatch(row.final) for row in task.rows)
+        are_numbers = plan.instruction == _IN_A_BOX and all(_NUMBER.fullmatch(row.final) for row in task.rows)
         result = "the last number of a response counts" if are_numbers else "the form of its answers is not known"
         note = f". The model's tokenizer cannot spell an instruction, so {result}; reward.pattern changes that"
         plan = replace(plan, pattern=_LAST_NUMBER if are_numbers else plan.pattern, instruction="", note=note)
@@ -67,8 +71,8 @@ def _justified_type(task: Task) -> str:
 
 def _with_form(reward_type: str, task: Task, *, is_named: bool) -> RewardPlan:
     rows = task.rows
-    pattern, instruction = math_form(task) if reward_type == "math" else exact_form(task)
-    if reward_type == "exact" and is_named and not requested_forms(task):  # the user's prompts stay as they are
+    pattern, instruction = _math_form(task) if reward_type == "math" else _exact_form(task)
+    if reward_type == "exact" and is_named and not _requested_forms(task):  # the user's prompts stay as they are
         pattern, instruction = "", ""
     if 2 * sum(row.final in row.choices.values() and row.final not in row.choices for row in rows) > len(rows):
         instruction = f"Give the text of the correct choice, not its letter. {instruction}".strip()
@@ -99,7 +103,7 @@ def _tried(plan: RewardPlan, task: Task) -> RewardPlan:
     if (fault := _main_fault(plan, task)) is None:
         return plan
     ignore: list[Difference] = ["fullStop", "order"] if "order" in plan.ignore else ["fullStop"]
-    exact = replace(plan, type="exact", pattern=plan.pattern or marked_pattern(task), ignore=ignore)
+    exact = replace(plan, type="exact", pattern=plan.pattern or _marked_pattern(task), ignore=ignore)
     if all(_NUMBER.fullmatch(row.final) for row in task.rows) and not _main_fault(exact, task):
         return replace(exact, note=f", because {fault.reason}")
     if fault.is_proved:  # validate would refuse the job, so there is nothing to offer
@@ -119,7 +123,7 @@ def _with_note(plan: RewardPlan, data: DataPlan) -> RewardPlan:
     notes = [f"The reward is {plan.type}{plan.note}."]
     if data.parts:
         notes.append(f"If an answer has several parts, {ANSWER_PARTS[data.parts]}.")
-    if data.task and (forms := requested_forms(data.task)):
+    if data.task and (forms := _requested_forms(data.task)):
         notes.append(f"Prompts ask for {' or '.join(quoted(form.around('…'), 60) for form in forms)}.")
     if plan.instruction:
         notes.append(f'The model is told: "{plan.instruction}" If prompts ask for another form, set reward.pattern.')
@@ -128,3 +132,51 @@ def _with_note(plan: RewardPlan, data: DataPlan) -> RewardPlan:
     if plan.ignore:
         notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in plan.ignore)}.")
     return replace(plan, note=" ".join(notes))
+
+
+def _math_form(task: Task) -> tuple[str, str]:
+    """Pattern and instruction for `math`, which only needs a pattern for a form that it does not know."""
+    forms = _requested_forms(task)
+    is_known = all("7" in (text.strip("()") for text in readings(f"So.\n{form.around('7')}")) for form in forms)
+    instruction = _IN_A_BOX if set(forms) <= {BOX} else rf"{_OTHERWISE} put your final answer within \boxed{{}}."
+    return "" if is_known else _marked_pattern(task), instruction * _is_open(task)
+
+
+def _marked_pattern(task: Task) -> str:
+    """The pattern that finds an answer after the instruction of `_math_form`."""
+    return pattern_for([*_requested_forms(task), *[BOX] * _is_open(task)])
+
+
+def _exact_form(task: Task) -> tuple[str, str]:
+    """Pattern and instruction for `exact`. A last line can follow whatever else the prompts may ask for."""
+    forms, labels = _requested_forms(task), [] if any(map(is_array, task.rows)) else task.labels
+    listed = ("; " if "," in "".join(labels) else ", ").join(labels)
+    if not _is_open(task):
+        return pattern_for(forms), ""
+    if forms:
+        return pattern_for([*forms, BARE]), f"{_OTHERWISE} reply with the answer, and nothing else."
+    if _share_a_sentence(task):
+        expected = f"exactly one of these: {listed}" if listed else "the answer."
+        return pattern_for([Form("Answer: "), BARE]), f'End with the line "Answer: X", where X is {expected}'
+    if listed:
+        return "", f"Reply with exactly one of these, and nothing else: {listed}"
+    return "", "Reply with the answer, and nothing else."
+
+
+def _requested_forms(task: Task) -> list[Form]:
+    """The forms that the prompts ask for, the most common first."""
+    return [form for form, _ in Counter(row.form for row in task.rows if row.form).most_common()]
+
+
+def _is_open(task: Task) -> bool:
+    """Whether more than a few prompts leave the form of the answer open."""
+    return sum(not row.form for row in task.rows) > CHANCE * len(task.rows)
+
+
+def _share_a_sentence(task: Task) -> bool:
+    """Whether most rows have the same sentence, which may be an instruction."""
+    texts = (message["content"] for row in task.rows for message in row.messages if message["role"] == "user")
+    counts = Counter(
+        sentence for text in texts for sentence in set(re.split(r"(?<=[.?!\u0e00-\u0e7f])\s|[。？！।\n]", text))
+    )
+    return any(len(sentence) > 10 and count > max(1, len(task.rows) / 2) for sentence, count in counts.items())

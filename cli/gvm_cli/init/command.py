@@ -2,7 +2,6 @@
 
 import itertools
 import shlex
-from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -106,8 +105,7 @@ def init(
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.init.data import plan_data, read_data
     from gvm_cli.init.reward import check_method, check_option, choose_reward
-    from gvm_cli.init.token_counts import with_token_counts
-    from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt
+    from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt, with_token_counts
 
     if not dataset:
         raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
@@ -151,7 +149,10 @@ def init(
     text, sizes = sized_job(replace(recipe, data=plan), machine)
     job = parse_job(text, source="the new job")
     warnings = _write_if_valid(file, text, job)
-    _print_choices(file, plan, chosen, sizes)
+    source = "" if plan.lengths else " (not checked)"
+    answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
+    typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
+    typer.echo(printable("\n".join([chosen.note, *plan.notes, *sizes])))
     if is_adapter(model) and job.spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
     warn([*warnings, *volume_warnings(job.spec)])
@@ -184,14 +185,6 @@ def _write_if_valid(file: Path, text: str, job: GVMTrainingJob) -> list[SpecProb
         raise
     replace_file(file, text)
     return warnings
-
-
-def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequence[str]) -> None:
-    source = "" if plan.lengths else " (not checked)"
-    answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
-    typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
-    for note in (reward.note, *plan.notes, *sizes):
-        typer.echo(printable(note))
 
 
 def _print_next_steps(file: Path, model: str, dataset: str) -> None:

@@ -4,7 +4,6 @@ import bisect
 import math
 from collections.abc import Sequence
 from statistics import fmean
-from typing import NamedTuple
 
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan
@@ -12,13 +11,6 @@ from gvm_cli.init.plan import DataPlan
 CHARACTERS_PER_TOKEN = 2
 """Assumed without a tokenizer."""
 _PERCENTILE = 95
-
-
-class PromptLimit(NamedTuple):
-    """`maxPromptTokens`, and how many training prompts the budget can count on."""
-
-    tokens: int
-    num_prompts: int
 
 
 def context_tokens(model: Model, data: DataPlan) -> int:
@@ -31,8 +23,11 @@ def longest_prompt(model: Model, data: DataPlan) -> int:
     return context_tokens(model, data) * 7 // 8
 
 
-def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit:
-    """Room for 95 % of the prompts. It only takes more than half of the context if most of them need that."""
+def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> tuple[int, int]:
+    """`maxPromptTokens`, and how many training prompts the budget can count on.
+
+    It has room for 95 % of the prompts, but only takes more than half of the context if most of them need that.
+    """
     longest = longest_prompt(model, data)
     usable = data.tokens[: bisect.bisect(data.tokens, longest)]
     needed = max(_percentile(usable), data.shortest_held_out)
@@ -43,14 +38,14 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit
     limit = min(text + data.images_per_prompt * model.tokens_per_image, longest)
     num_prompts = data.num_prompts or 2**20
     if not data.lengths:
-        return PromptLimit(limit, num_prompts)
+        return limit, num_prompts
     if not data.tokens:
         num_by_characters = bisect.bisect(data.lengths, CHARACTERS_PER_TOKEN * limit)
-        return PromptLimit(limit, num_prompts * num_by_characters // len(data.lengths))
+        return limit, num_prompts * num_by_characters // len(data.lengths)
     num_short = bisect.bisect(data.tokens, text)
     if len(data.tokens) < num_prompts:  # allow for three standard errors of the sample
         num_short -= round(3 * math.sqrt(num_short * (1 - num_short / len(data.tokens))))
-    return PromptLimit(limit, max(1, num_prompts * num_short // len(data.tokens)))
+    return limit, max(1, num_prompts * num_short // len(data.tokens))
 
 
 def mean_prompt_tokens(model: Model, data: DataPlan, limit: int) -> int:

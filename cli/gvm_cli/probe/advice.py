@@ -36,7 +36,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if spec.reward.compares_groups and not algorithm.needs_groups:
         return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
-    num_samples = allocation.samples_per_prompt * algorithm.prompts_per_iteration
+    num_samples = spec.batch_size
     group_size = max(GROUP if algorithm.needs_groups else 1, allocation.min_samples)
     has_no_choice = num_samples >= group_size * probe.num_training_prompts
     if allocation.policy == POLICY and (allocation.samples_per_prompt < group_size or has_no_choice):
@@ -59,18 +59,15 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         needed["algorithm"]["samplesPerIteration"] = None
     if allocation.parity != "none":
         needed["allocation"]["parity"] = "none"
-    needed["algorithm"] |= _kept_method(job, needed)
-    return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed)])
-
-
-def _kept_method(job: GVMTrainingJob, settings: dict[str, Fields]) -> Fields:
-    """The job's algorithm and baseline, if they are defaults that these settings would change."""
     try:
-        changed = validate_job(changed_manifest(job, settings)).spec.algorithm
-    except InvalidJobError:  # `_remarks` says why
-        return {}
-    own = {name: getattr(job.spec.algorithm, name) for name in ("name", "baseline")}
-    return {name: value for name, value in own.items() if value != getattr(changed, name)}
+        changed = validate_job(changed_manifest(job, needed)).spec.algorithm
+        for name in ("name", "baseline"):  # the job keeps them, also if they are defaults that the settings change
+            if (own := getattr(job.spec.algorithm, name)) != getattr(changed, name):
+                needed["algorithm"][name] = own
+        validate_job(changed_manifest(job, needed))
+    except InvalidJobError as error:
+        reasons += [f"with these settings, {problem}" for problem in error.problems]
+    return Advice(settings=needed, reasons=reasons)
 
 
 def changed_manifest(job: GVMTrainingJob, settings: dict[str, Fields]) -> dict[str, Any]:
@@ -92,15 +89,6 @@ def _reason(spec: JobSpec, forecast: Forecast) -> str:
         alike = "these prompts are too alike for a choice to gain much yet, but more are solved as the model learns"
         return f"{alike}, and {POLICY} then skips those"
     return f"choosing prompts could pay, and {POLICY} chooses by their own and similar results"
-
-
-def _remarks(job: GVMTrainingJob, settings: dict[str, Fields]) -> list[str]:
-    """What else has to change."""
-    try:
-        validate_job(changed_manifest(job, settings))
-    except InvalidJobError as error:
-        return [f"with these settings, {problem}" for problem in error.problems]
-    return []
 
 
 def _too_few(probe: Probe) -> str:
