@@ -107,6 +107,13 @@ def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
     assert "columns of rows.csv that the model does not see: hint\n" in result.stderr
 
 
+def test_a_dry_run_knows_that_the_job_states_a_default_value():
+    algorithm = {"name": "grpo", "promptsPerIteration": 1024, "updatesPerIteration": 1}
+    for options in (["--static"], []):
+        result = gvm("validate", *options, algorithm=algorithm)
+        assert "spec.algorithm.promptsPerIteration: 1024 is more than" in result.stderr
+
+
 def test_a_response_limit_that_fits_no_answer_is_refused():
     shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
     Path("rows.csv").write_text("prompt,label\n1+1=,123456\n3+3=,12345\n")
