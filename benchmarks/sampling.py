@@ -57,7 +57,7 @@ async def ours(
     params = SamplingParams(max_tokens=max_tokens)
     async for row in samples_api.stream(http, url, list(requests), params, silence_seconds=300):
         assert isinstance(row, Completion), row
-        text.decode(requests[row.request], row.token_ids.tolist(), is_cut_off=row.finish_reason != "stop")
+        text.read(requests[row.request], row.token_ids.tolist(), is_cut_off=row.finish_reason != "stop")
         lengths.append(len(row.token_ids))
     assert len(lengths) == len(requests)
     return sum(lengths) / (time.perf_counter() - begun)

@@ -8,16 +8,22 @@ from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from gvm_api.spec import RewardSpec
+from gvm_tasks.rewards.context import Response
 
 
 def part_of(**fields):
     return RewardSpec.model_validate(fields).deciding
 
 
+def submit(verifier, *response):
+    """Queue a group of one: a completion, its answer, and perhaps a context."""
+    return verifier.submit_group([Response(*response)])
+
+
 def score_texts(verifier, pairs):
     """The verdicts of (completion, answer) pairs, which are judged concurrently."""
-    futures = [verifier.submit(completion, answer) for completion, answer in pairs]
-    return [future.result() for future in futures]
+    futures = [submit(verifier, completion, answer) for completion, answer in pairs]
+    return [future.result()[0] for future in futures]
 
 
 class _Handler(BaseHTTPRequestHandler):

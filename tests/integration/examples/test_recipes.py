@@ -15,6 +15,7 @@ from pathlib import Path
 import httpx2
 import pytest
 from examples.openenv.session import OpenEnvSession
+from judging import submit
 from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
 
 from gvm_api.load import load_job
@@ -52,7 +53,7 @@ def judge():
     with serving("unit_tests", "judge:app") as url:
         local = reward.model_copy(update={"url": f"{url}/score", "workers": 1})
         with Verifier(local) as verifier:
-            yield lambda code, tests=TESTS: verifier.submit(f"Here:\n```python\n{code}\n```", tests).result()
+            yield lambda code, tests=TESTS: submit(verifier, f"Here:\n```python\n{code}\n```", tests).result()[0]
 
 
 @needs_bubblewrap

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from gvm_api.iteration import RejectionCause
-from gvm_api.spec.reward import RewardPart, RewardSpec
+from gvm_api.spec.reward import Judge
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.given_answers import declared_answer, given_answer, plain_form, reference_texts, visible_text
 from gvm_tasks.rewards.math import tex, units
@@ -16,25 +16,26 @@ _DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,]
 
 
 def rejection_causes(
-    response: str, answer: Any, reward: RewardSpec | RewardPart, *, removed_tokens: Collection[str] = ()
+    response: str, answer: Any, reward: Judge, *, removed_tokens: Collection[str] = ()
 ) -> Iterator[RejectionCause]:
     """The causes that apply to a complete, rejected response. `removed_tokens`: see `ResponseText.removed_tokens`."""
     expected = reference_texts(answer)
     correct_forms = {plain_form(text) for text in expected} - {""}
     unreadable = _why_unreadable(response, reward, removed_tokens)
+    extracts_answer = reward.type == "math" or reward.pattern is not None
     if unreadable:
         yield unreadable
     if not unreadable and has_other_form(response, answer, reward):
         yield "other_form"
     elif _has_unknown_unit(response, answer, reward):
         yield "unknown_unit"
-    elif (unreadable or not _extracts_answer(reward)) and _ends_with_one_of(correct_forms, response):
+    elif (unreadable or not extracts_answer) and _ends_with_one_of(correct_forms, response):
         yield "within_text"
     if reward.is_built_in and any(map(_DECIMAL_COMMA.fullmatch, expected)):
         yield "decimal_comma"
 
 
-def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) -> bool:
+def has_other_form(response: str, answer: Any, reward: Judge) -> bool:
     """Whether the response gives a correct answer, but spells it differently.
 
     A user's reward may ask for more than the answer, so only a response that is nothing else counts.
@@ -44,16 +45,7 @@ def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) 
     return stated.strip() not in expected and plain_form(stated) in {plain_form(text) for text in expected} - {""}
 
 
-def _hides_reasoning(reward: RewardSpec | RewardPart) -> bool:
-    """Whether a pattern does not see the reasoning, although the job has not said so."""
-    return reward.pattern is not None and reward.include_thinking is None and not thinking.is_included(reward)
-
-
-def _extracts_answer(reward: RewardSpec | RewardPart) -> bool:
-    return reward.type == "math" or reward.pattern is not None
-
-
-def _has_unknown_unit(response: str, answer: Any, reward: RewardSpec | RewardPart) -> bool:
+def _has_unknown_unit(response: str, answer: Any, reward: Judge) -> bool:
     """Whether the declared answer is the correct number, followed by words that `math` does not know."""
     if reward.type != "math" or reward.pattern is not None:
         return False
@@ -62,9 +54,7 @@ def _has_unknown_unit(response: str, answer: Any, reward: RewardSpec | RewardPar
     return any(not units.is_known(unit, value) and value in reference_texts(answer) for value, unit in split)
 
 
-def _why_unreadable(
-    response: str, reward: RewardSpec | RewardPart, removed_tokens: Collection[str]
-) -> RejectionCause | None:
+def _why_unreadable(response: str, reward: Judge, removed_tokens: Collection[str]) -> RejectionCause | None:
     text = visible_text(response, reward)
     if reward.pattern is not None:
         if any(token in reward.pattern.replace("\\", "") for token in removed_tokens):
@@ -80,7 +70,8 @@ def _why_unreadable(
     any_answer = re.compile(reward.pattern.replace("{answer}", ".{1,100}?"))
     if any_answer.search(text):
         return None
-    return "answer_in_thoughts" if _hides_reasoning(reward) and any_answer.search(response) else "no_match"
+    hides_reasoning = reward.include_thinking is None and not thinking.is_included(reward)  # without being told to
+    return "answer_in_thoughts" if hides_reasoning and any_answer.search(response) else "no_match"
 
 
 def _ends_with_one_of(answers: Collection[str], response: str) -> bool:

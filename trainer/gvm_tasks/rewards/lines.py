@@ -56,40 +56,31 @@ def score_lines(
         ValueError: a line is invalid. The message names its number (from 1), the key and the fix.
     """
     waiting: deque[Future[list[Verdict]]] = deque()
-    first: list[tuple[list[list[Response]], Future[list[Verdict]]]] = []
+    first: list[tuple[Sequence[list[Response]], Future[list[Verdict]]]] = []
     ahead = (verdict for _, future in first for verdict in future.result())
     as_line = _Lines(verifier.spec.deciding, ahead, has_job=dataset is not None).of
-    try:
-        for batch in _batches(_groups(lines, verifier, dataset, stop)):
-            waiting.append(verifier.submit_groups(batch))
-            first += [(batch, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
-            if len(waiting) >= _MOST_IN_FLIGHT:
-                yield from map(as_line, waiting.popleft().result())
-    except ValueError:
-        yield from (as_line(verdict) for future in waiting for verdict in future.result())
-        raise
+    invalid: list[ValueError] = []
+
+    def valid_groups() -> Iterator[list[Response]]:
+        try:
+            yield from _groups(lines, verifier, dataset, stop)
+        except ValueError as error:
+            invalid.append(error)
+
+    for batch in itertools.batched(valid_groups(), _BATCH, strict=False):
+        waiting.append(verifier.submit_groups(batch))
+        first += [(batch, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
+        if len(waiting) >= _MOST_IN_FLIGHT:
+            yield from map(as_line, waiting.popleft().result())
     yield from (as_line(verdict) for future in waiting for verdict in future.result())
+    if invalid:
+        raise invalid[0]
     if verifier.spec.compares_groups and {len(group) for batch, _ in first for group in batch} == {1}:
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
     results = [verdict for _, future in first for verdict in future.result()]
     if failed := [verdict for verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
         advice = failure_advice(is_timeout=failed[0].outcome == "timeout")
         warn(f"{len(failed):,} of {counted(len(results), 'response')} could not be judged; in a run, {advice}")
-
-
-def _batches(groups: Iterator[list[Response]]) -> Iterator[list[list[Response]]]:
-    """Like `itertools.batched`, which would lose the groups before an invalid line."""
-    batch = []
-    try:
-        for group in groups:
-            batch.append(group)
-            if len(batch) == _BATCH:
-                yield batch
-                batch = []
-    except ValueError:
-        yield batch
-        raise
-    yield batch
 
 
 def _groups(

@@ -5,7 +5,7 @@ from typing import Any
 
 from gvm_tasks.prompts.cells import folded
 from gvm_tasks.rewards.context import Context
-from gvm_tasks.rewards.signature import Convention, Parameters, may_be_either, may_be_response
+from gvm_tasks.rewards.signature import Convention, Parameters, may_be_written
 from gvm_tasks.workers.text import CallError, Cause
 
 
@@ -15,7 +15,7 @@ class NamedColumns:
     def __init__(self, parameters: Parameters, convention: Convention, *, is_inferred: bool) -> None:
         self._parameters, self._roles = parameters, convention.roles
         positional = list(convention.roles)[: convention.num_positional]
-        self._unclear = [name for name in positional[:1] if is_inferred and not _may_be_written(name)]
+        self._unclear = [name for name in positional[:1] if is_inferred and not may_be_written(name)]
         self._given = {
             name for name, role in convention.roles.items() if role == "response" or name == role != "row"
         } | set(() if is_inferred else positional)
@@ -65,7 +65,3 @@ def missing_column(name: str, row: Mapping[str, Any]) -> CallError:
 
 def _column(row: Mapping[str, Any], name: str) -> str | None:
     return name if name in row else next((column for column in row if folded(column) == folded(name)), None)
-
-
-def _may_be_written(name: str) -> bool:
-    return may_be_response(name) or may_be_either(name)

@@ -24,13 +24,7 @@ class AnswerPattern:
     pattern: str
 
     def __post_init__(self) -> None:
-        try:
-            groups = re.compile(self.pattern).groups
-        except re.error as error:
-            raise SpecError(
-                "reward.pattern", f"{self.pattern!r} is not a regular expression ({error})", "correct it"
-            ) from error
-        if groups != 1:
+        if (groups := compiled(self.pattern, self.pattern).groups) != 1:
             raise SpecError(
                 "reward.pattern",
                 f"{self.pattern!r} has {groups} groups",
@@ -43,6 +37,14 @@ class AnswerPattern:
         for match in re.finditer(self.pattern, without_headings(completion, for_pattern=self.pattern)):
             answer = match.group(1)
         return answer
+
+
+def compiled(expression: str, pattern: str) -> re.Pattern[str]:
+    """An expression that was made from the job's pattern. Raises SpecError if it does not compile."""
+    try:
+        return re.compile(expression)
+    except re.error as error:
+        raise SpecError("reward.pattern", f"{pattern!r} is not a regular expression ({error})", "correct it") from error
 
 
 def without_headings(text: str, *, for_pattern: str) -> str:

@@ -10,12 +10,11 @@ from typing import Any
 from gvm_api.errors import SpecError
 from gvm_api.spec.reward import Signature
 from gvm_tasks.rewards import thinking
-from gvm_tasks.rewards.chat_probe import ProbeText
 from gvm_tasks.rewards.context import NO_CONTEXT, Context, Response
 from gvm_tasks.rewards.named_columns import NamedColumns, missing_column
 from gvm_tasks.rewards.score import Score
-from gvm_tasks.rewards.signature import Convention, Parameters, is_async
-from gvm_tasks.rewards.trl_call import TrlCall
+from gvm_tasks.rewards.signature import Parameters, is_async
+from gvm_tasks.rewards.trl_call import ProbeText, TrlCall
 from gvm_tasks.workers import imports
 from gvm_tasks.workers.text import CallError, UserCodeError, raised
 
@@ -40,25 +39,19 @@ class PythonReward:
         *,
         takes_groups: bool = False,
     ) -> None:
-        self._takes_groups = takes_groups
         self._path, self._field, self._include_thinking = path, field, include_thinking
         self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
         self._parameters = Parameters(self._function, self._arguments)
-        convention = self._convention(signature)
+        convention = self._parameters.convention(signature, takes_groups=takes_groups)
         may_be_reward = convention is not None and not inspect.isclass(self._function)
         if callable(product := self._call_factory(may_be_reward=may_be_reward)):
             self._function, self._arguments, self._parameters = product, {}, Parameters(product)
-            convention = self._convention(signature)
+            convention = self._parameters.convention(signature, takes_groups=takes_groups)
         if convention is None:
-            raise self._signature_error(signature)
+            raise self._signature_error(signature, takes_groups)
         self.convention, self.is_async = convention, is_async(self._function)
         self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
         self._columns = NamedColumns(self._parameters, convention, is_inferred=self._is_inferred)
-
-    def _convention(self, signature: Signature | None) -> Convention | None:
-        if self._takes_groups and signature is None:
-            return self._parameters.group_convention()
-        return self._parameters.convention(signature)
 
     def _call_factory(self, *, may_be_reward: bool) -> Any:
         """What the function returns when called with only `arguments`. None if it is not a factory."""
@@ -88,13 +81,9 @@ class PythonReward:
 
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
-        return self._run(self._score(completion, answer, context))
+        return self.run(self.score(completion, answer, context))
 
-    def group(self, responses: Sequence[Response]) -> Any:
-        """Score several completions in one call of a function for TRL. See `TrlCall.scores`."""
-        return self._run(self._call_trl(responses))
-
-    def _run(self, steps: Coroutine[Any, Any, Any]) -> Any:
+    def run(self, steps: Coroutine[Any, Any, Any]) -> Any:
         """The steps themselves if the function is async. A plain one must be free to start an event loop of its own."""
         if self.is_async:
             return steps
@@ -104,40 +93,37 @@ class PythonReward:
             return end.value
         raise AssertionError("only async functions are awaited")
 
-    async def _score(self, completion: str, answer: Any, context: Context) -> Any:
+    async def score(self, completion: str, answer: Any, context: Context) -> Any:
+        """The steps, for `run`, that score one completion."""
         if self.convention.kind == "trl":
-            (score,) = await self._call_trl([Response(completion, answer, context)])
+            (score,) = await self.score_group([Response(completion, answer, context)])
             if isinstance(score, CallError):
                 raise score
             return score
         if self.convention.kind == "verl":
             text = completion if context.ending is None else context.ending.transcript
             keywords = self._taken(_verl_keywords(self._visible_text(text, context), answer, context))
-            return await self._await_if_needed(
-                self._function(**self._columns.cells(context) | keywords | self._arguments)
-            )
-        return await self._await_if_needed(self._call_plain(self._visible_text(completion, context), answer, context))
+            return await self._call(**self._columns.cells(context) | keywords)
+        text, roles = self._visible_text(completion, context), self.convention.roles
+        values = _verl_keywords(text, answer, context)
+        values |= {"response": text, "answer": answer, "prompt": context.question, "row": dict(context.row)}
+        keywords = {name: values[role] for name, role in roles.items()} | self._columns.cells(context)
+        positional = [keywords.pop(name) for name in list(roles)[: self.convention.num_positional]]
+        return await self._call(*positional, **keywords)
 
-    async def _await_if_needed(self, result: Any) -> Any:
+    async def _call(self, /, *positional: Any, **keywords: Any) -> Any:
+        result = self._function(*positional, **keywords | self._arguments)
         if self.is_async:
             return await result
         return asyncio.run(result) if inspect.iscoroutine(result) else result
 
-    def _call_plain(self, text: str, answer: Any, context: Context) -> Any:
-        values = _verl_keywords(text, answer, context)
-        values |= {"response": text, "answer": answer, "prompt": context.question, "row": dict(context.row)}
-        roles = self.convention.roles
-        keywords = {name: values[role] for name, role in roles.items()} | self._columns.cells(context)
-        positional = [keywords.pop(name) for name in list(roles)[: self.convention.num_positional]]
-        return self._function(*positional, **keywords | self._arguments)
-
-    async def _call_trl(self, responses: Sequence[Response]) -> list[Score | CallError]:
-        """Plain rows reach the function as text, as in TRL, unless it is seen to read them as messages."""
+    async def score_group(self, responses: Sequence[Response]) -> list[Score | CallError]:
+        """Like `score`, for one call of a function for TRL. Plain rows are text, unless it reads them as messages."""
         responses, context = list(map(self._for_trl, responses)), responses[0].context
         if self._reads_chat or not self._is_inferred or context.ending or not isinstance(context.question, str):
-            return await self._call_trl_once(responses, as_chat=self._reads_chat)
+            return await self._call_trl(responses, as_chat=self._reads_chat)
         try:
-            scores = await self._call_trl_once(responses, as_chat=False)
+            scores = await self._call_trl(responses, as_chat=False)
         except TypeError, AttributeError, IndexError:
             if not await self._probe(responses):
                 raise
@@ -146,7 +132,7 @@ class PythonReward:
             may_hide_error = not (self._is_probed or has_reward)  # it may catch the error
             if not (await self._probe(responses) if may_hide_error else self._reads_chat):
                 return scores
-        return await self._call_trl_once(responses, as_chat=True)
+        return await self._call_trl(responses, as_chat=True)
 
     async def _probe(self, responses: Sequence[Response]) -> bool:
         """Whether the function reads messages."""
@@ -158,15 +144,15 @@ class PythonReward:
             for text, (_, answer, context) in zip(texts, responses, strict=True)
         ]
         with suppress(Exception):  # only what the function does with the texts counts
-            await self._call_trl_once(probes, as_chat=False)
+            await self._call_trl(probes, as_chat=False)
         self._reads_chat |= any(text.is_read_as_chat for text in (prompt, *texts))
         return self._reads_chat
 
-    async def _call_trl_once(self, responses: Sequence[Response], *, as_chat: bool) -> list[Score | CallError]:
+    async def _call_trl(self, responses: Sequence[Response], *, as_chat: bool) -> list[Score | CallError]:
         call = TrlCall(responses, as_chat=as_chat)
         if missing := self._parameters.required - set(call.keywords):
             raise missing_column(min(missing), responses[0].context.row)
-        return call.scores(await self._await_if_needed(self._function(**self._taken(call.keywords) | self._arguments)))
+        return call.scores(await self._call(**self._taken(call.keywords)))
 
     def _for_trl(self, response: Response) -> Response:
         text, answer, context = response
@@ -184,9 +170,9 @@ class PythonReward:
         parameters = self._parameters
         return {name: value for name, value in keywords.items() if parameters.takes_any or name in parameters.names}
 
-    def _signature_error(self, signature: Signature | None) -> SpecError:
+    def _signature_error(self, signature: Signature | None, takes_groups: bool) -> SpecError:
         name = self._path.partition(":")[2]
-        if self._takes_groups:
+        if takes_groups:
             return SpecError(
                 f"{self._field}.function",
                 f"{self._path!r} takes ({self._parameters}), but scope group passes lists, as TRL does",

@@ -6,10 +6,9 @@ from dataclasses import dataclass
 from string import ascii_letters
 from typing import Any
 
-from gvm_api.errors import SpecError
 from gvm_tasks.rewards.built_in import BuiltInReward
 from gvm_tasks.rewards.exact import expected_texts
-from gvm_tasks.rewards.pattern import without_headings
+from gvm_tasks.rewards.pattern import compiled, without_headings
 
 PLACEHOLDER = "{answer}"
 
@@ -25,32 +24,24 @@ class RegexReward(BuiltInReward):
         RegexReward(r"= {answer}\b")("so 2+3 = 5.", "5") is 1.0
 
     Raises:
-        ValueError: the pattern is missing or does not compile.
+        ValueError: the pattern does not compile.
     """
 
-    pattern: str | None
+    pattern: str
 
     def __post_init__(self) -> None:
-        if self.pattern is None:
-            raise SpecError("reward.pattern", "is missing, and type regex needs it", "write for example '= {answer}$'")
-        try:
-            re.compile(self.pattern.replace(PLACEHOLDER, "0"))
-        except re.error as error:
-            raise SpecError(
-                "reward.pattern", f"{self.pattern!r} is not a regular expression ({error})", "correct it"
-            ) from error
+        compiled(self.pattern.replace(PLACEHOLDER, "0"), self.pattern)
 
     def __call__(self, completion: str, answer: Any) -> float:
         """Score one completion. A pattern that only checks the format needs no answer."""
-        return super().__call__(completion, answer if PLACEHOLDER in (self.pattern or "") else "unused")
+        return super().__call__(completion, answer if PLACEHOLDER in self.pattern else "unused")
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        text = without_headings(unicodedata.normalize("NFC", text), for_pattern=self.pattern or "")
+        text = without_headings(unicodedata.normalize("NFC", text), for_pattern=self.pattern)
         return any(re.search(self._pattern_with_answer(answer), text) for answer in expected_texts(reference))
 
     def _pattern_with_answer(self, answer: str) -> str:
-        assert self.pattern is not None
         if self.pattern == PLACEHOLDER:
             return re.escape(answer)
         before = _start_of(answer) if self.pattern.startswith(PLACEHOLDER) else ""

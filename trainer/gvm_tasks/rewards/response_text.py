@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -36,7 +36,7 @@ class ResponseText:
     with what it has written of them.
 
     Example:
-        ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"
+        ResponseText(tokenizer, RewardSpec()).read(prompt, [19, 2], is_cut_off=False)[0] == "4"
     """
 
     def __init__(self, tokenizer: PreTrainedTokenizerBase, reward: RewardSpec, stop: Sequence[str] = ()) -> None:
@@ -45,7 +45,7 @@ class ResponseText:
         has_template = getattr(tokenizer, "response_template", None) is not None
         self._parses = has_template and reward.skip_special_tokens and find_spec("trl") is not None
         special = {number: token.content for number, token in tokenizer.added_tokens_decoder.items() if token.special}
-        tags = {*thinking.TAGS, *thinking.TAGS.values()}
+        tags = set(thinking.ALL_TAGS)
         # Other models use some of these marks otherwise, and users' functions expect gpt-oss's text without them.
         if thinking.CHANNEL_MARKS[0] in special.values() and not all(map(thinking.is_included, reward.resolved_parts)):
             tags.update(thinking.CHANNEL_MARKS)
@@ -54,7 +54,10 @@ class ResponseText:
         self._channel_marks = [
             n for n, text in self._shown.items() if text in thinking.CHANNEL_MARKS and reward.skip_special_tokens
         ]
-        self._bytes = _TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))
+        self._backend: Any = getattr(tokenizer, "backend_tokenizer", None)
+        self._bytes = None
+        if self._backend is not None and isinstance(self._backend.decoder, ByteLevel):
+            self._bytes = _TokenBytes(self._backend.get_vocab(), self._shown | dict.fromkeys(self._removed, ""))
 
     def read(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> tuple[str, Frame]:
         """The text of a response, and its frame. Unless it was cut off, its last token is the one that ended it."""
@@ -71,12 +74,8 @@ class ResponseText:
             )
         return opening.by_template + text, frame
 
-    def decode(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> str:
-        """The text that `read` returns."""
-        return self.read(prompt, token_ids, is_cut_off=is_cut_off)[0]
-
     def removed_tokens(self, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> frozenset[str]:
-        """The special tokens inside a response that `decode` leaves out."""
+        """The special tokens inside a response that `read` leaves out."""
         written = self._tokens_to_decode(token_ids, is_cut_off)
         return frozenset(self._removed[n] for n in written[np.isin(written, list(self._removed))].tolist())
 
@@ -107,21 +106,20 @@ class ResponseText:
 
     def _decode(self, prompt: Prompt, token_ids: TokenIds) -> str:
         kept = [number for number in token_ids.tolist() if number not in self._removed]
-        if hasattr(self._tokenizer, "backend_tokenizer"):
+        if self._backend is not None:
             return self._decode_at_once(prompt, kept) or self._decode_stepwise(prompt, kept)
         return str(self._tokenizer.decode(kept, skip_special_tokens=False, clean_up_tokenization_spaces=False))
 
     def _decode_at_once(self, prompt: Prompt, token_ids: list[int]) -> str | None:
         """The same as `_decode_stepwise` in a fraction of the time. None unless the response is valid UTF-8."""
-        decode = self._tokenizer.backend_tokenizer.decode
         ends = [at for at, number in enumerate(token_ids) if number in self._shown] if self._shown else []
         if len(ends) > _MOST_TAGS:
             return None
         pieces, start, context = [], 0, list(map(int, prompt.token_ids))
-        before = decode(context)
+        before = self._backend.decode(context)
         for end in (*ends, len(token_ids)):
             context += token_ids[start:end]
-            text = decode(context)
+            text = self._backend.decode(context)
             if not text.startswith(before) or "\ufffd" in text[max(len(before) - 1, 0) :]:
                 return None
             pieces += [text[len(before) :], *(self._shown[number] for number in token_ids[end : end + 1])]
@@ -130,7 +128,6 @@ class ResponseText:
 
     def _decode_stepwise(self, prompt: Prompt, token_ids: list[int]) -> str:
         """Token by token, like vLLM, which shows where UTF-8 is invalid."""
-        backend = self._tokenizer.backend_tokenizer
         # The prompt comes first, so that a response keeps its leading space.
         stream = DecodeStream(ids=list(map(int, prompt.token_ids)), skip_special_tokens=True)
         pieces: list[str | None] = []
@@ -143,13 +140,13 @@ class ResponseText:
             if held > _LONGEST_CHARACTER:  # it is no character, and the rest would take quadratic time
                 stream, held = DecodeStream(skip_special_tokens=True), 0
             try:
-                pieces.append(stream.step(backend, token_id))
+                pieces.append(stream.step(self._backend, token_id))
             except Exception as error:  # tokenizers raises a bare Exception
                 if not str(error).startswith("Invalid prefix"):
                     raise
                 # Invalid UTF-8 breaks the stream's state, so a new one is needed, as in vLLM.
                 stream = DecodeStream(skip_special_tokens=True)
-                pieces.append(stream.step(backend, token_id))
+                pieces.append(stream.step(self._backend, token_id))
         return "".join(piece or "" for piece in pieces)
 
     def _tokens_to_decode(self, token_ids: Sequence[int] | TokenIds, is_cut_off: bool) -> TokenIds:
@@ -167,25 +164,16 @@ class ResponseText:
 class _TokenBytes:
     """Decodes a byte-level vocabulary by looking up each token's bytes, which is faster than the tokenizer.
 
-    IDs beyond the vocabulary have none.
+    `special` has the texts of the special tokens. IDs beyond the vocabulary have no bytes.
     """
 
-    def __init__(self, pieces: Mapping[int, bytes]) -> None:
-        self._pieces = np.full(max(pieces) + 2, b"", dtype=object)
-        for number, piece in pieces.items():
-            self._pieces[number] = piece
-
-    @classmethod
-    def of(cls, tokenizer: PreTrainedTokenizerBase, special: Mapping[int, str]) -> Self | None:
-        """The table of a tokenizer, with these texts for its special tokens. None if it is of another kind."""
-        backend = getattr(tokenizer, "backend_tokenizer", None)
-        if backend is None or not isinstance(backend.decoder, ByteLevel):
-            return None
-        pieces = {
-            number: token.translate(_BYTES).encode("latin-1") if _ALPHABET.issuperset(token) else token.encode()
-            for token, number in backend.get_vocab().items()
-        }
-        return cls(pieces | {number: text.encode() for number, text in special.items()})
+    def __init__(self, vocabulary: Mapping[str, int], special: Mapping[int, str]) -> None:
+        self._pieces = np.full(max([*vocabulary.values(), *special]) + 2, b"", dtype=object)
+        for token, number in vocabulary.items():
+            is_mapped = _ALPHABET.issuperset(token)
+            self._pieces[number] = token.translate(_BYTES).encode("latin-1") if is_mapped else token.encode()
+        for number, text in special.items():
+            self._pieces[number] = text.encode()
 
     def decode(self, token_ids: ArrayLike) -> str:
         """The text, with U+FFFD wherever it is not valid UTF-8."""

@@ -26,27 +26,24 @@ def may_compare(verifier: Verifier, part: RewardPart) -> bool:
     return part.scope is None and verifier.takes_lists(part.name)
 
 
-async def values_of(
-    verifier: Verifier, part: RewardPart, prompt: Prompt, members: Members, *, together: bool = False
-) -> _Values:
-    """What one part gives these responses, each alone or all in one call."""
-    verdicts = await verifier.score_group(replace(prompt, rewards=(part.name,)), members, together=together)
-    return [verdict.parts.get(part.name, verdict.reward) for verdict in verdicts]
-
-
 async def scope_error(
     verifier: Verifier, part: RewardPart, field: str, prompt: Prompt, members: Members
 ) -> SpecError | None:
     """The error if one of these responses gets another value among the others than alone."""
-    together = await values_of(verifier, part, prompt, members, together=True)
+    for_part = replace(prompt, rewards=(part.name,))
+
+    async def values(*, together: bool) -> _Values:
+        verdicts = await verifier.score_group(for_part, members, together=together)
+        return [verdict.parts.get(part.name, verdict.reward) for verdict in verdicts]
+
+    together = await values(together=True)
     if all(value is None for value in together):  # it is written for lists of one item
         return None
-    alone = await values_of(verifier, part, prompt, members)
+    alone = await values(together=False)
     if (at := _first_difference(alone, together)) is None:
         return None
     for expected, is_together in [(together, True), (alone, False)] * (_REPEATS - 1):
-        again = await values_of(verifier, part, prompt, members, together=is_together)
-        if _first_difference(expected, again) is not None:
+        if _first_difference(expected, await values(together=is_together)) is not None:
             return None
     first, second = ("no reward" if value is None else f"{value:g}" for value in (alone[at], together[at]))
     return SpecError(

@@ -114,7 +114,7 @@ class Parameters:
         named = {name for name, parameter in self._all.items() if not _is_variadic(parameter)}
         return bool(named) and named.isdisjoint({*_NAMES["response"], *_OF_TRL})
 
-    def convention(self, signature: Signature | None) -> Convention | None:
+    def convention(self, signature: Signature | None, *, takes_groups: bool) -> Convention | None:
         """The convention that `reward.signature` sets, or else the names ask for. None if it is unclear, or unfit."""
         names = set(self.names)
         trl = Convention("trl") if self._takes_keywords(names) and (self.takes_any or names & _OF_TRL) else None
@@ -122,6 +122,9 @@ class Parameters:
         verl = Convention("verl", _roles(_OF_VERL)) if is_verl else None
         if signature is not None:
             return {"plain": self._positional_convention(2), "trl": trl, "trl_chat": trl, "verl": verl}[signature]
+        if takes_groups:  # only TRL's convention has lists
+            is_single = _OF_TRL.isdisjoint(names) and self.required and self.binds("", "")
+            return None if is_single else trl
         num_positional = 1 if any(map(self._is_own_setting, self.names[1:2])) else 2
         positional = None if self._contradicts_position() else self._positional_convention(num_positional)
         if positional and "ground_truth" not in names and any(map(_may_be_answer, self.names[1:2])):
@@ -135,15 +138,10 @@ class Parameters:
             return None if self._leaves_position_unclear() else positional
         return (verl if "solution_str" in names else None) or self._named_convention()
 
-    def group_convention(self) -> Convention | None:
-        """TRL's convention, which is the only one with lists. None if the function asks for a single response."""
-        is_single = _OF_TRL.isdisjoint(self.names) and self.required and self.binds("", "")
-        return None if is_single else self.convention("trl")
-
     def _leaves_position_unclear(self) -> bool:
         """Whether the first parameter may want a list, or the second the response, as in f(sample, output)."""
         first, second, *_ = [*self.names, "", ""]
-        return first == "completions" or (bool(_MAY_BE_RESPONSE.fullmatch(second)) and not may_be_response(first))
+        return first == "completions" or (bool(_MAY_BE_RESPONSE.fullmatch(second)) and not _may_be_response(first))
 
     def _asks_for_trl(self) -> bool:
         """Optional parameters with TRL's names do not count in f(completion, answer, prompts=None, **kwargs)."""
@@ -236,18 +234,17 @@ def is_async(function: Any) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
 
-def may_be_response(name: str) -> bool:
-    """Whether a parameter's name can mean what the model wrote."""
+def _may_be_response(name: str) -> bool:
     return _ROLES.get(name) == "response" or bool(_MAY_BE_RESPONSE.fullmatch(name) or _SUGGESTS_RESPONSE.search(name))
 
 
-def may_be_either(name: str) -> bool:
-    """Whether a parameter's name can mean the model's answer as well as the row's."""
-    return bool(_SUGGESTS_EITHER.fullmatch(name))
+def may_be_written(name: str) -> bool:
+    """Whether a parameter's name can mean what the model wrote, even if it can also mean the row's answer."""
+    return _may_be_response(name) or bool(_SUGGESTS_EITHER.fullmatch(name))
 
 
 def _may_be_answer(name: str) -> bool:
-    return bool(_SUGGESTS_ANSWER.search(name) or may_be_either(name))
+    return bool(_SUGGESTS_ANSWER.search(name) or _SUGGESTS_EITHER.fullmatch(name))
 
 
 def _roles(names: Collection[str]) -> dict[str, Role]:

@@ -37,7 +37,8 @@ def snapshot_of(environment: object) -> ObjectSnapshot:
     snapshot = ObjectSnapshot(type=f"{kind.__module__}:{kind.__qualname__}", values={}, failures={}, methods=[])
     attributes = getattr(environment, "__dict__", {})
     for name in dict.fromkeys([*attributes, *(name for name in dir(kind) if not name.startswith("__"))]):
-        if name not in attributes and inspect.isroutine(getattr(kind, name, None)) and not _is_cached(kind, name):
+        is_method = name not in attributes and inspect.isroutine(getattr(kind, name, None))
+        if is_method and not isinstance(inspect.getattr_static(kind, name, None), cached_property):
             snapshot["methods"].append(name)
             continue
         try:
@@ -105,7 +106,3 @@ class _LimitedFile(io.BytesIO):
         if self.tell() + memoryview(data).nbytes > _MAX_BYTES:
             raise OverflowError(f"more than {_MAX_BYTES // 2**20} MiB")
         return super().write(data)
-
-
-def _is_cached(kind: type, name: str) -> bool:
-    return isinstance(inspect.getattr_static(kind, name, None), cached_property)

@@ -2,7 +2,7 @@
 
 import copy
 import reprlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any
 
@@ -44,6 +44,39 @@ class TrlCall:
             metrics[column] = value
 
 
+class ProbeText(str):
+    """Behaves like its text, but notices if a function reads it as messages: `text[0]["content"]` and the like."""
+
+    is_read_as_chat = False
+    whole: ProbeText | None = None
+    """The text that this is a slice of. Only that one keeps `is_read_as_chat`."""
+
+    def __getitem__(self, key: Any) -> str:
+        return self._piece(ProbeText if isinstance(key, slice) else _Character, super().__getitem__(key))
+
+    def __iter__(self) -> Iterator[str]:
+        return (self._piece(_Character, character) for character in super().__iter__())
+
+    def _piece(self, kind: type[ProbeText | _Character], text: str) -> str:
+        piece = kind(text)
+        piece.whole = self if self.whole is None else self.whole
+        return piece
+
+
+class _Character(str):
+    whole: ProbeText
+
+    def __getitem__(self, key: Any) -> str:
+        if isinstance(key, str):
+            self.whole.is_read_as_chat = True
+        return super().__getitem__(key)
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("get", "items", "keys", "values"):
+            self.whole.is_read_as_chat = True
+        raise AttributeError(name)
+
+
 def _items(response: Response, *, as_chat: bool) -> dict[str, Any]:
     text, _, context = response
     prompt, ending = context.question, context.ending
@@ -54,15 +87,10 @@ def _items(response: Response, *, as_chat: bool) -> dict[str, Any]:
     if ending and ending.observation:
         at = -2 if messages[-1]["role"] == "assistant" else -1
         messages[at] = messages[at] | {"content": messages[at]["content"] + ending.observation}
-    reply = context.frame.trl_message or {"role": "assistant", "content": text}
-    return columns | {"prompts": messages, "completions": _episode(ending.messages) if ending else [reply]}
-
-
-def _episode(messages: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Functions take the last message for the model's answer, so it must not be a tool's result."""
-    return (
-        [*messages, {"role": "assistant", "content": ""}] if messages and messages[-1]["role"] == "tool" else messages
-    )
+    turns = ending.messages if ending else [context.frame.trl_message or {"role": "assistant", "content": text}]
+    if ending and turns and turns[-1]["role"] == "tool":  # functions take the last message for the model's answer
+        turns = [*turns, {"role": "assistant", "content": ""}]
+    return columns | {"prompts": messages, "completions": turns}
 
 
 def _unshared(row: dict[str, Any]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.rewards.context import NO_CONTEXT, Context, Ending, Response
+from gvm_tasks.rewards.context import Context, Ending, Response
 from gvm_tasks.rewards.math.counted_nouns import last_user_text
 from gvm_tasks.rewards.part import Part
 from gvm_tasks.rewards.score import Score
@@ -63,7 +63,7 @@ class Verifier:
 
     Example:
         with Verifier(RewardSpec(type="math")) as verifier:
-            verifier.submit(r"so \boxed{5}", "5").result() == Verdict(reward=1.0, outcome="accepted")
+            verifier.submit_group([Response(r"so \boxed{5}", "5")]).result()[0].outcome == "accepted"
 
     Raises:
         ValueError: a function or a header cannot be used.
@@ -77,7 +77,7 @@ class Verifier:
         *,
         is_watched: bool = False,
     ) -> None:
-        self.spec, self._is_watched = reward, is_watched
+        self.spec = reward
         self.checksum = ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self.columns: set[str] | None = set()
@@ -98,7 +98,7 @@ class Verifier:
         self._thread.start()
         hidden = (*reward.header_variables, *(credentials.job_variables(job) if job else ()))
         try:
-            asyncio.run_coroutine_threadsafe(self._open(hidden, services), self._loop).result()
+            asyncio.run_coroutine_threadsafe(self._open(hidden, services, is_watched), self._loop).result()
         except BaseException:
             self.close()
             raise
@@ -142,18 +142,12 @@ class Verifier:
         """See `Part.calls_service`. It asks only one of the part's workers."""
         return await asyncio.wrap_future(self._queue(self._parts[name].calls_service, 0))
 
-    def submit(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Future[Verdict]:
-        """Queue one completion. The future's result is a verdict, or an OutageError. Cancelling it frees the worker.
-
-        The time limit starts when a worker begins, so a long queue does not cause timeouts.
-
-        Raises:
-            RuntimeError: the verifier is closed.
-        """
-        return self._queue(partial(self._judge_one, Response(completion, answer, context)), 1)
-
     def submit_group(self, responses: Sequence[Response], *, together: bool = False) -> Future[list[Verdict]]:
-        """Like `submit`, for all responses to a prompt. `together` treats each part as if it had `scope: group`."""
+        """Queue the responses to a prompt. The future has their verdicts or an OutageError; cancelling frees workers.
+
+        The time limit starts when a worker begins, so a long queue does not cause timeouts. `together` treats each part
+        as if it had `scope: group`. Raises RuntimeError if the verifier is closed.
+        """
         return self._queue(partial(self._judge, responses, together=together), len(responses))
 
     def submit_groups(self, groups: Sequence[Sequence[Response]]) -> Future[list[Verdict]]:
@@ -210,9 +204,9 @@ class Verifier:
             return replace(verdict, reward=reward, outcome="rejected", message="")
         return verdict
 
-    async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
+    async def _open(self, hidden: Sequence[str], services: Services | None, is_watched: bool) -> None:
         for at, spec in enumerate(self.spec.resolved_parts):
-            self._parts[spec.name] = Part(self.spec, at, hidden, services, is_watched=self._is_watched)
+            self._parts[spec.name] = Part(self.spec, at, hidden, services, is_watched=is_watched)
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
         self.inputs = "; ".join(info.inputs for info in infos if info.inputs)
@@ -222,9 +216,6 @@ class Verifier:
 
     async def _close(self) -> None:
         await asyncio.gather(*(part.close() for part in self._parts.values()))
-
-    async def _judge_one(self, response: Response) -> Verdict:
-        return (await self._judge([response]))[0]
 
     async def _judge(self, responses: Sequence[Response], *, together: bool = False) -> list[Verdict]:
         responses = [

@@ -70,8 +70,11 @@ def load(
             ", ".join(f"{name} gets the {role}" for name, role in reward.convention.roles.items()),
         )
         if reward.is_async:
-            return partial(_await_function, reward), info
-        call = partial(_call_function, reward)
+            return partial(_call_function, reward), info
+
+        def call(*arguments: Any) -> Any:
+            return reward.run(_call_function(reward, *arguments))
+
         return (partial(in_thread, call) if has_threads else call), info
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     if isinstance(reward, MathReward):
@@ -99,7 +102,7 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
         case "exact":
             return ExactReward(pattern, ignore, spec.needs_all_parts, include_thinking=include_thinking)
         case "regex":
-            return RegexReward(spec.pattern, include_thinking=include_thinking)
+            return RegexReward(spec.pattern or "", include_thinking=include_thinking)
         case "python":
             return PythonReward(
                 spec.function or "",
@@ -143,21 +146,9 @@ def _last_start(pattern: str, text: str) -> int:
     return max((match.end() - len(match[0].lstrip()) for match in re.finditer(pattern, text)), default=-1)
 
 
-def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str] | bool:
+async def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str] | bool:
     if not arguments:
         return connections.has_connected()
     if isinstance(arguments[0], Response):
-        return _sendable(reward.group(arguments))
-    return as_score(reward(*arguments))
-
-
-async def _await_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str] | bool:
-    if not arguments:
-        return connections.has_connected()
-    if isinstance(arguments[0], Response):
-        return _sendable(await reward.group(arguments))
-    return as_score(await reward(*arguments))
-
-
-def _sendable(scores: Sequence[Score | CallError]) -> list[Score | str]:
-    return [raised(score) if isinstance(score, CallError) else score for score in scores]
+        return [raised(each) if isinstance(each, CallError) else each for each in await reward.score_group(arguments)]
+    return as_score(await reward.score(*arguments))

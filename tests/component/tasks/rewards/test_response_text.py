@@ -86,7 +86,7 @@ def test_decoded_text_matches_vllm(make: Callable[[], PreTrainedTokenizerBase]) 
         stops = chance.random() < 0.5
         token_ids += [tokenizer.eos_token_id] * stops
         prompt = prompt_of(*(chance.randrange(len(tokenizer)) for _ in range(3)))
-        text = response_text.decode(prompt, np.array(token_ids, dtype=np.int32), is_cut_off=not stops)
+        text = response_text.read(prompt, np.array(token_ids, dtype=np.int32), is_cut_off=not stops)[0]
         assert text == vllm_text(tokenizer, prompt, token_ids, stops), (prompt, token_ids)
         texts.add(text)
     assert len(texts) > 100
@@ -96,14 +96,14 @@ def test_answer_after_thousands_of_invalid_bytes_is_still_decoded() -> None:
     tokenizer = byte_level()
     half_a_character = tokenizer.encode("é")[0]
     token_ids = (*[half_a_character] * 3000, *tokenizer.encode(" the answer is 42"))
-    text = ResponseText(tokenizer, RewardSpec()).decode(prompt_of(1), token_ids, is_cut_off=True)
+    text = ResponseText(tokenizer, RewardSpec()).read(prompt_of(1), token_ids, is_cut_off=True)[0]
     assert text.endswith(" the answer is 42")
     assert len(text) < 100, "the bytes were dropped, and not decoded again with each token"
 
 
 def test_a_response_that_opens_with_a_space_keeps_it() -> None:
     response_text = ResponseText(sentence_piece_like(), RewardSpec())
-    assert response_text.decode(prompt_of(4), (5, 6, 1), is_cut_off=False) == " answer"
+    assert response_text.read(prompt_of(4), (5, 6, 1), is_cut_off=False)[0] == " answer"
 
 
 @pytest.mark.parametrize("is_special", [False, True])
@@ -122,7 +122,7 @@ def test_thoughts_are_the_same_whether_their_tags_are_special_tokens_or_not(
     tokenizer = byte_level()
     tokenizer.add_tokens(["<think>", "</think>"], special_tokens=is_special)
     prompt = prompt_of(*tokenizer.encode(asked), text=asked)
-    text = ResponseText(tokenizer, RewardSpec()).decode(prompt, tokenizer.encode(written), is_cut_off=True)
+    text = ResponseText(tokenizer, RewardSpec()).read(prompt, tokenizer.encode(written), is_cut_off=True)[0]
     assert (text, MathReward()(text, "4")) == (seen, reward)
 
 
@@ -132,7 +132,7 @@ def test_special_tokens_are_shown_on_request_but_not_the_last(skips: bool, seen:
     tokenizer.add_tokens(["<|a|>"], special_tokens=True)
     response_text = ResponseText(tokenizer, RewardSpec(skip_special_tokens=skips))
     token_ids = tokenizer.encode("so <|a|>42<eos>")
-    assert response_text.decode(prompt_of(5), token_ids, is_cut_off=False) == seen
+    assert response_text.read(prompt_of(5), token_ids, is_cut_off=False)[0] == seen
     assert response_text.removed_tokens(token_ids, is_cut_off=False) == removed
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from judging import judging_service, score_texts
+from judging import judging_service, score_texts, submit
 from local_runs import wait_for
 
 from gvm_api.outages import policy
@@ -56,10 +56,10 @@ def test_an_outage_is_waited_for_whatever_it_raises():
     with verifier_of(troubles := {}, **FUNCTION) as verifier:
         assert results(verifier, "pass") == [ACCEPTED]
         Path("down").touch()
-        waiting = verifier.submit("pass", "down")
+        waiting = submit(verifier, "pass", "down")
         wait_for(lambda: troubles.get("RewardJudging"))
         Path("down").unlink()
-        assert waiting.result(60).outcome == "accepted"
+        assert waiting.result(60)[0].outcome == "accepted"
 
 
 def test_a_reward_that_has_never_worked_penalises_nothing(monkeypatch):
@@ -81,13 +81,13 @@ def test_a_judge_that_is_down_for_some_prompts_makes_no_response_wrong_after_a_r
         assert results(verifier, "pass") == [ACCEPTED]
     Path("down").touch()
     with verifier_of({}, **FUNCTION) as restarted:
-        assert restarted.submit("'works'", "up").result(60).outcome == "accepted"
+        assert submit(restarted, "'works'", "up").result(60)[0].outcome == "accepted"
         assert results(restarted, "pass", "1 + 1") == [UNJUDGED] * 2
 
 
 def test_without_a_failure_reward_only_a_proved_failure_is_marked_for_a_penalty():
     with verifier_of({}, **FUNCTION, failureReward=None) as verifier:
-        assert verifier.submit("assert answer == 'up'", "up").result(60).outcome == "accepted"
+        assert submit(verifier, "assert answer == 'up'", "up").result(60)[0].outcome == "accepted"
         pairs = [("1 / 0", "up"), ("assert answer == 'wrong'", "other"), ("raise ConnectionResetError", "up")]
         assert [verdict.is_at_fault for verdict in score_texts(verifier, pairs)] == [True, True, False]
 

@@ -107,7 +107,8 @@ def test_a_timeout_leaves_the_whole_group_unjudged():
 @pytest.mark.parametrize("question", ["Q", [{"role": "user", "content": "Q"}]])
 def test_each_response_has_a_conversation_of_its_own(question):
     group = [Response(text, "", Context(question=question)) for text in ("a", "bb")]
-    assert [score.value for score in PythonReward("comparing:appends", takes_groups=True).group(group)] == [2, 3]
+    reward = PythonReward("comparing:appends", takes_groups=True)
+    assert [score.value for score in reward.run(reward.score_group(group))] == [2, 3]
 
 
 def test_a_function_of_one_response_is_refused():

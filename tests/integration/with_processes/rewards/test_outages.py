@@ -6,7 +6,7 @@ from collections import Counter
 from functools import partial
 
 import pytest
-from judging import score_texts
+from judging import score_texts, submit
 from tests.support.judging import judging_service
 
 from gvm_api.outages import Outage, OutageError, Transient, policy
@@ -182,10 +182,10 @@ def test_a_real_service_that_restarts_is_named_in_a_condition_and_judges_everyth
         with Verifier(spec, services=Services(tmp_path, deadline_seconds=120, troubles=troubles)) as verifier:
             score_texts(verifier, [("say 1", "")])
             service.is_down = True
-            waiting = [verifier.submit(response, "") for response in ("say 1", "say 0", "status 500")]
+            waiting = [submit(verifier, response, "") for response in ("say 1", "say 0", "status 500")]
             while len(service.requests) < 12 and not waiting[0].done():
                 time.sleep(0.01)
             assert troubles["RewardJudging"].startswith(f"{service.url} is unavailable, and the run waits up to 120 s")
             service.is_down = False
-            assert [each.result().outcome for each in waiting] == ["accepted", "rejected", "error"]
+            assert [each.result()[0].outcome for each in waiting] == ["accepted", "rejected", "error"]
     assert troubles == {"RewardJudging": ""}

@@ -5,7 +5,7 @@ import os
 
 import pytest
 from job_cases import job_with
-from judging import score_texts
+from judging import score_texts, submit
 from tests.support.judging import judging_service
 
 from gvm_api.load import validate_job
@@ -92,7 +92,7 @@ def parts():
     ]
     spec = RewardSpec.model_validate({"parts": listed, "acceptBy": "correct", "workers": 1, "timeoutSeconds": 60})
     with Verifier(spec) as verifier:
-        yield lambda text, style, **more: verifier.submit(text, "4", Context(row={"style": style}, **more)).result()
+        yield lambda text, style, **more: submit(verifier, text, "4", Context(row={"style": style}, **more)).result()[0]
 
 
 def test_the_reward_is_the_weighted_sum_and_one_part_decides(parts):
@@ -123,7 +123,7 @@ def test_a_prompt_may_choose_its_parts_and_the_first_decides(parts):
 def test_the_environments_reward_needs_no_worker():
     with Verifier(RewardSpec(type="environment")) as verifier:
         endings = [Ending(messages=[], transcript="", reward=reward, state={}) for reward in (1.0, 0.5, None)]
-        verdicts = [verifier.submit("", "", Context(ending=ending)).result() for ending in endings]
+        verdicts = [submit(verifier, "", "", Context(ending=ending)).result()[0] for ending in endings]
     assert [verdict.outcome for verdict in verdicts] == ["accepted", "rejected", "error"]
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from judging import score_texts
+from judging import score_texts, submit
 
 from gvm_api.spec import RewardSpec
 from gvm_tasks.rewards import Verdict, Verifier
@@ -208,9 +208,9 @@ def test_queue_time_does_not_count_towards_the_timeout(functions: str) -> None:
 
 def test_a_worker_that_dies_between_samples_is_replaced(verifier: Verifier) -> None:
     for _ in range(2):
-        assert verifier.submit("die later", "").result(SECONDS) == ACCEPTED
+        assert submit(verifier, "die later", "").result(SECONDS)[0] == ACCEPTED
         time.sleep(0.5)  # it dies idle, which breaks the process pool
-        assert verifier.submit("5", "5").result(SECONDS) == ACCEPTED
+        assert submit(verifier, "5", "5").result(SECONDS)[0] == ACCEPTED
 
 
 def test_workers_that_cannot_start_are_an_error_and_no_endless_wait(
@@ -224,7 +224,7 @@ def test_workers_that_cannot_start_are_an_error_and_no_endless_wait(
     monkeypatch.syspath_prepend(tmp_path)
     spec = RewardSpec(type="python", function="reward_that_starts_once:judge", workers=1)
     with Verifier(spec) as verifier:
-        verdict = verifier.submit("5", "5").result(SECONDS)
+        verdict = submit(verifier, "5", "5").result(SECONDS)[0]
     with pytest.raises(ValueError, match=r"^reward\.function: .* cannot be imported .*exit code 7"):
         Verifier(spec)
     assert (verdict.outcome, verdict.reward) == ("error", None)
@@ -232,23 +232,23 @@ def test_workers_that_cannot_start_are_an_error_and_no_endless_wait(
 
 
 def test_a_verdict_is_awaited_and_cancelling_frees_the_worker(functions: str) -> None:
-    async def run(verifier: Verifier) -> Verdict:
+    async def run(verifier: Verifier) -> list[Verdict]:
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(asyncio.wrap_future(verifier.submit("hang", "5")), 1.0)
-        return await asyncio.wait_for(asyncio.wrap_future(verifier.submit("5", "5")), SECONDS)
+            await asyncio.wait_for(asyncio.wrap_future(submit(verifier, "hang", "5")), 1.0)
+        return await asyncio.wait_for(asyncio.wrap_future(submit(verifier, "5", "5")), SECONDS)
 
     spec = RewardSpec(type="python", function=functions, timeout_seconds=1000, workers=1)
     with Verifier(spec) as verifier:
-        assert asyncio.run(run(verifier)) == ACCEPTED
+        assert asyncio.run(run(verifier)) == [ACCEPTED]
 
 
 def test_close_cancels_pending_work_and_refuses_new_work(functions: str) -> None:
     verifier = Verifier(RewardSpec(type="python", function=functions, timeout_seconds=1000, workers=1))
-    waiting = [verifier.submit("hang", "5"), verifier.submit("5", "5")]
+    waiting = [submit(verifier, "hang", "5"), submit(verifier, "5", "5")]
     verifier.close()
     assert [future.cancelled() for future in waiting] == [True, True]
     with pytest.raises(RuntimeError, match="closed"):
-        verifier.submit("5", "5")
+        submit(verifier, "5", "5")
 
 
 def _run_python(*arguments: str, cwd: Path) -> str:
@@ -296,7 +296,8 @@ def test_a_worker_does_not_import_what_the_main_program_has(tmp_path: Path) -> N
         "import ballast\n"
         "from gvm_api.spec import RewardSpec\n"
         "from gvm_tasks.rewards import Verifier\n"
+        "from gvm_tasks.rewards.context import Response\n"
         "with Verifier(RewardSpec(type='python', function='program.has_ballast:judge')) as verifier:\n"
-        "    print(verifier.submit('', '').result().reward)\n"
+        "    print(verifier.submit_group([Response('', '')]).result()[0].reward)\n"
     )
     assert _run_python("-m", "program", cwd=tmp_path) == "0.0"

@@ -7,6 +7,7 @@ from fractions import Fraction
 from types import SimpleNamespace
 
 import pytest
+from judging import submit
 from tests.support.judging import part_of
 
 from gvm_api.spec import RewardSpec
@@ -302,7 +303,7 @@ def test_clear_names_decide_and_a_setting_gives_the_other_meaning(tmp_path, para
     (tmp_path / "either.py").write_text(f"def f({parameters}): return {test}")
     for settings, reward in (({}, 1), (other, 0)):
         with Verifier(RewardSpec(type="python", function="either:f", workers=1, **settings)) as verifier:
-            assert verifier.submit("R", "72", Context(question="P", row=VERL.row)).result().reward == reward
+            assert submit(verifier, "R", "72", Context(question="P", row=VERL.row)).result()[0].reward == reward
 
 
 @pytest.mark.parametrize("function", ["guarded", "guarded_later", "with_get", "reads_prompt"])

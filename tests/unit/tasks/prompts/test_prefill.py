@@ -72,4 +72,4 @@ def test_a_response_keeps_its_stop_string_but_not_its_stop_token(sampled: str, s
     text = ResponseText(TOKENIZER, RewardSpec(), ("</answer>", "é"))
     prompt = Prompt(id="1", text="x", token_ids=tuple(TOKENIZER.encode("x")), answer="4")
 
-    assert text.decode(prompt, TOKENIZER.encode(sampled), is_cut_off=False) == seen
+    assert text.read(prompt, TOKENIZER.encode(sampled), is_cut_off=False)[0] == seen

@@ -1,7 +1,7 @@
 """The reward `http`, against a service that is slow, fails, floods and returns nonsense."""
 
 import pytest
-from judging import score_texts
+from judging import score_texts, submit
 from tests.support.judging import judging_service
 
 from gvm_api.spec import RewardSpec
@@ -31,7 +31,7 @@ def verifier(service):
 
 
 def test_the_service_gets_the_response_with_its_row_and_the_key(service, verifier):
-    verifier.submit("é\ud800", [4], Context(question="2+2?", row={"level": 1})).result()
+    submit(verifier, "é\ud800", [4], Context(question="2+2?", row={"level": 1})).result()
     request, headers = service.requests[-1]
     assert request == {"prompt": "2+2?", "response": "é\ud800", "label": [4], "row": {"level": 1}, "rubric": 2}
     assert headers["Authorization"] == f"Bearer {KEY}"

@@ -21,7 +21,7 @@ def decoded(response: str, reward: RewardSpec, special: tuple[str, ...] = CHANNE
         tokenizer_object=backend, eos_token="<|return|>", extra_special_tokens=[*special]
     )
     prompt = Prompt(id="a", text="?", token_ids=tuple(tokenizer.encode("?")), answer="7")
-    return ResponseText(tokenizer, reward).decode(prompt, tokenizer.encode(response), is_cut_off=False)
+    return ResponseText(tokenizer, reward).read(prompt, tokenizer.encode(response), is_cut_off=False)[0]
 
 
 @pytest.mark.parametrize("kind", ["math", "exact"])
