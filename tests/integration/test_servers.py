@@ -192,7 +192,7 @@ def decoder(path: Path) -> ResponseText:
 
 def text_of(servers: Servers, completion: Completion) -> str:
     prompt = Prompt(id="", text="", token_ids=completion.request.token_ids, answer="")
-    return decoder(servers.path).decode(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop")
+    return decoder(servers.path).read(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop")[0]
 
 
 def compare(servers: Servers, url: str, model: Qwen2ForCausalLM) -> Difference:

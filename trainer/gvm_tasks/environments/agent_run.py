@@ -7,13 +7,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from gvm_api.spec.environment import EnvironmentSpec
+from gvm_host.concurrency import beside
 from gvm_tasks.environments.chat_format import UnrenderableError
 from gvm_tasks.environments.chat_request import ChatRequest
 from gvm_tasks.environments.endpoint import Endpoint, PendingRequest, Refusal
 from gvm_tasks.environments.episodes import prefix_error, step_timeout
 from gvm_tasks.environments.hosted import AgentResult
 from gvm_tasks.environments.recorder import Recorder, Turn
-from gvm_tasks.rewards.snapshot import ObjectSnapshot
+from gvm_tasks.rewards.context import Ending
 from gvm_tasks.workers.text import CallError, took_longer
 from gvm_tasks.workers.worker import LostError, Worker
 
@@ -32,25 +33,22 @@ class AgentRun:
     spec: EnvironmentSpec
     endpoint: Endpoint
 
-    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
+    async def play(self, worker: Worker, recorder: Recorder) -> Ending:
         """See `EpisodeRunner.play`."""
         name = str(self.spec.agent)
         data = {**recorder.prompt.row, "messages": list(recorder.prompt.messages)}
         with self.endpoint.episode() as (key, requests):
             call = worker.call("run", data, self.endpoint.url, key, recorder.seed, seconds=math.inf)
-            run = asyncio.create_task(call)
-            try:
-                await self._serve(run, requests, recorder)
-                result = AgentResult(*run.result())
-            except CallError as error:
-                is_outside = error.is_timeout or isinstance(error, LostError) or error.transient is not None
-                if is_outside or not _describe_mistake(recorder):
-                    recorder.note_last_call(name, error)
-                    raise prefix_error(name, error) from error
-                result = AgentResult(failure=str(error))
-            finally:
-                run.cancel()
-                await asyncio.gather(run, return_exceptions=True)
+            async with beside(call) as run:
+                try:
+                    await self._serve(run, requests, recorder)
+                    result = AgentResult(*run.result())
+                except CallError as error:
+                    is_outside = error.is_timeout or isinstance(error, LostError) or error.transient is not None
+                    if is_outside or not _describe_mistake(recorder):
+                        recorder.note_last_call(name, error)
+                        raise prefix_error(name, error) from error
+                    result = AgentResult(failure=str(error))
         mistake = _describe_mistake(recorder)
         if result.failure and not (recorder.num_turns and (mistake or _is_policy_text(result, recorder))):
             raise CallError(f"{name} {result.failure}")
@@ -60,9 +58,10 @@ class AgentRun:
             mistake = mistake or "made a mistake"
             warning = f"the agent's reward counts as 0, because the policy {mistake} and {name} then {result.failure}"
             recorder.events.add("episode_spoiled", warning, subject=mistake)
-            return 0.0, None
-        recorder.note_call(name)
-        return result.reward, None
+        else:
+            recorder.note_call(name)
+        reward = 0.0 if result.failure else result.reward
+        return Ending(messages=recorder.messages, transcript=recorder.transcript, reward=reward, state=None)
 
     async def _serve(self, run: asyncio.Task[Any], requests: asyncio.Queue[PendingRequest], recorder: Recorder) -> None:
         """Answer requests until the agent ends. Only a turn resets its time limit, so it cannot loop forever."""

@@ -1,11 +1,15 @@
-"""The interface of an environment. It knows nothing of servers, allocation or training."""
+"""The interfaces of an environment, its policy and its reward. They know nothing of servers or training."""
 
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Protocol
 
 from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
 from gvm_tasks.images.placement import ModelInput
+from gvm_tasks.rewards.context import Ending
+from gvm_tasks.rewards.verifier import Verdict
 
 
 class Generate(Protocol):
@@ -14,11 +18,19 @@ class Generate(Protocol):
     @property
     def max_tokens(self) -> int:
         """Number of tokens that may follow the prompt in this rollout."""
-        ...
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
         """Let the policy continue the token IDs, by at most `max_tokens` or else `self.max_tokens`."""
-        ...
+
+
+class Reward(Protocol):
+    """Judges rollouts, many at a time."""
+
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
+        """Judge one rollout, within a time limit. A failure is a verdict without a reward, not an exception."""
+
+    async def score_group(self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]]) -> list[Verdict]:
+        """Like `score`, for all rollouts of a prompt. Parts with `scope: group` get them in one call, in this order."""
 
 
 class Environment(Protocol):
@@ -29,4 +41,17 @@ class Environment(Protocol):
 
         The caller sets its stage and index. The next attempt at the same prompt has the seed `seed + 1`.
         """
-        ...
+
+
+def with_verdict(rollout: Rollout, verdict: Verdict) -> Rollout:
+    """The rollout with its verdict."""
+    return replace(
+        rollout,
+        frame=rollout.frame._replace(trl_text=None, trl_message=None),
+        reward=verdict.reward,
+        outcome=verdict.outcome,
+        message=verdict.message,
+        is_at_fault=verdict.is_at_fault,
+        reward_parts=verdict.parts,
+        reward_metrics=verdict.metrics,
+    )

@@ -31,6 +31,7 @@ Message = dict[str, Any]
 _TOKEN_BOUNDARY = "\ufdd0"
 """A noncharacter. The text on its two sides is encoded separately, so no token reaches across it."""
 _PLACEHOLDER = "seventeen"
+_QUESTION, _ANSWER = ({"role": role, "content": _PLACEHOLDER} for role in ("user", "assistant"))
 _END_OF_CALL = "<|eom_id|>"
 """Llama 3 ends a turn with it if it expects a tool's result."""
 
@@ -82,7 +83,7 @@ class ChatFormat:
         self._before: dict[str, str] = {}
         self._tools: tuple[Tools, Tools] = (), ()
         """The last episode's tools, and their escaped copy. Cached, because most episodes have the same tools."""
-        answered = self._render([_placeholder_message("user"), _placeholder_message("assistant")], {})
+        answered = self._render([_QUESTION, _ANSWER], {})
         self._end_of_turn = answered.rpartition(_PLACEHOLDER)[2].rstrip()
 
     def takes_variable(self, name: str) -> bool:
@@ -111,11 +112,7 @@ class ChatFormat:
     ) -> RenderedText | None:
         """What lies between a turn of the policy and its next one. None if the template cannot append the messages.
 
-        Args:
-            turn: the turn as `read` parsed it.
-            last_token: its last sampled token.
-            messages: the messages that follow it.
-            variables: the row's variables for the chat template.
+        `turn` is as `read` parsed it, `last_token` is its last sampled one, and `messages` follow it.
 
         Raises:
             UnrenderableError: the template rejects the messages.
@@ -123,10 +120,8 @@ class ChatFormat:
         if messages[-1]["role"] == "assistant":
             return None
         calls = [call | {"function": call["function"] | {"arguments": {}}} for call in turn.get("tool_calls", ())]
-        placeholder = (
-            {"role": "assistant", "content": "", "tool_calls": calls} if calls else _placeholder_message("assistant")
-        )
-        start = [_placeholder_message("user"), self._escape_message(placeholder, is_result=False)]
+        placeholder = {"role": "assistant", "content": "", "tool_calls": calls} if calls else _ANSWER
+        start = [_QUESTION, self._escape_message(placeholder, is_result=False)]
         try:
             before = self._render_cached(start, variables).rstrip()
         except UnrenderableError:
@@ -269,10 +264,6 @@ def _validate_turn(parsed: Any, ending: str) -> Message:
         ]
     from_json(json.dumps(message), allow_inf_nan=False)  # also refuses half a character, and very deep nesting
     return message
-
-
-def _placeholder_message(role: str) -> Message:
-    return {"role": role, "content": _PLACEHOLDER}
 
 
 def _starts_of(tokens: Iterable[str]) -> re.Pattern[str]:

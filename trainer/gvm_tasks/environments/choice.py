@@ -10,14 +10,13 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_tasks.environments.base import Environment
+from gvm_tasks.environments.base import Environment, Reward
 from gvm_tasks.environments.events import WarnOnce
 from gvm_tasks.environments.groups import Groups
 from gvm_tasks.environments.hosted import EpisodeTools
 from gvm_tasks.environments.repetition import Repeater
 from gvm_tasks.environments.single_turn import SingleTurn
 from gvm_tasks.environments.startup import start_workers
-from gvm_tasks.rewards.base import Reward
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.services import Services
 

@@ -1,6 +1,5 @@
 """What episodes with tools and with an agent have in common: a worker of their own, a recorder, and one verdict."""
 
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -8,14 +7,13 @@ from typing import Protocol
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
-from gvm_tasks.environments.base import Generate
+from gvm_tasks.environments.base import Generate, Reward, with_verdict
 from gvm_tasks.environments.chat_format import ChatFormat, UnrenderableError
 from gvm_tasks.environments.events import WarnOnce
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.environments.repetition import Repeater
-from gvm_tasks.rewards.base import Ending, Reward, with_verdict
+from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_tasks.rewards.snapshot import ObjectSnapshot
 from gvm_tasks.rewards.verifier import Verdict
 from gvm_tasks.workers.forks import Forks
 from gvm_tasks.workers.text import CallError, line
@@ -25,29 +23,8 @@ from gvm_tasks.workers.worker import Worker
 class EpisodeRunner(Protocol):
     """Decides what the policy reads in each turn."""
 
-    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
-        """Play the episode to its end. Returns `reward` and `state` of its `Ending`.
-
-        Raises:
-            CallError: the user's code failed. The message begins with its name.
-        """
-        ...
-
-
-@dataclass(frozen=True, slots=True)
-class _PlayedEpisode:
-    recorder: Recorder
-    result: Ending | CallError | UnrenderableError
-
-    @property
-    def calls(self) -> dict[str, CallError | None]:
-        return self.recorder.calls
-
-    @property
-    def is_policy_at_fault(self) -> bool:
-        errors = [error for error in self.calls.values() if error]
-        has_failed_call = isinstance(self.result, CallError) and bool(errors)
-        return has_failed_call and self.recorder.num_turns > 0 and all(error.is_due_to_response for error in errors)
+    async def play(self, worker: Worker, recorder: Recorder) -> Ending:
+        """Play the episode to its end. If the user's code fails, raises a CallError that begins with its name."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -71,42 +48,39 @@ class Episodes:
 
     async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, Ending | None]:
         """See `Attempts.attempt`."""
-        play: Callable[[int, Generate], Awaitable[_PlayedEpisode]] = partial(self._play, prompt)
-        if self.repeater is not None:  # the learner waits for an evaluation
-            play = partial(self.repeater.play, play, is_urgent=prompt.is_evaluated)
-        played = await play(seed, generate)
-        rollout, result = played.recorder.rollout(self.text), played.result
-        if played.is_policy_at_fault:
-            for name in (name for name, error in played.calls.items() if error):
-                played.recorder.events.warnings[f"failure {name}"] = f"the policy made an episode fail: {result}"
-        self.warn(played.recorder.events)
+        play = partial(self._play, prompt)
+        if self.repeater is None:
+            recorder = await play(seed, generate)
+        else:  # the learner waits for an evaluation
+            recorder = await self.repeater.play(play, seed, generate, is_urgent=prompt.is_evaluated)
+        rollout, result = recorder.rollout(self.text), recorder.result
+        failed = {name: error for name, error in recorder.calls.items() if error}
+        has_failed_call = isinstance(result, CallError) and bool(failed) and recorder.num_turns > 0
+        is_policy_at_fault = has_failed_call and all(error.is_due_to_response for error in failed.values())
+        if is_policy_at_fault:
+            for name in failed:
+                recorder.events.warnings[f"failure {name}"] = f"the policy made an episode fail: {result}"
+        self.warn(recorder.events)
         if isinstance(result, Ending):
             return rollout, result
         message, penalty = f"environment: {line(str(result))}", self.spec.reward.failure_reward
-        if penalty is not None and played.is_policy_at_fault:
+        if is_policy_at_fault and penalty is not None:
             return with_verdict(rollout, Verdict(reward=penalty, outcome="rejected", message=message)), None
-        if played.is_policy_at_fault and all(error.is_proved for error in played.calls.values() if error):
+        if is_policy_at_fault and all(error.is_proved for error in failed.values()):
             return with_verdict(rollout, Verdict(reward=None, outcome="error", message=message, is_at_fault=True)), None
         is_timeout = isinstance(result, CallError) and result.is_timeout
         assert rollout.episode is not None
         episode = replace(rollout.episode, has_failed=True, events={**rollout.episode.events, "episode_failed": 1})
         return replace(rollout, outcome="timeout" if is_timeout else "error", message=message, episode=episode), None
 
-    async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _PlayedEpisode:
+    async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> Recorder:
         recorder = Recorder(self.spec, self.chat, prompt, generate, seed, penalises_failures=self.repeater is not None)
         try:
             async with self.workers.acquire() as worker:
-                reward, state = await self.runner.play(worker, recorder)
+                recorder.result = await self.runner.play(worker, recorder)
         except (CallError, UnrenderableError) as error:
-            return _PlayedEpisode(recorder, error)
-        ending = Ending(
-            messages=recorder.messages,
-            transcript=recorder.transcript,
-            reward=reward,
-            state=state,
-            observation=recorder.observation,
-        )
-        return _PlayedEpisode(recorder, ending)
+            recorder.result = error
+        return recorder
 
 
 def step_timeout(fault: str) -> CallError:

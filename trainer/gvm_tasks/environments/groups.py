@@ -7,8 +7,8 @@ from typing import Protocol
 from gvm_host.concurrency import gather_or_cancel
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
-from gvm_tasks.environments.base import Generate
-from gvm_tasks.rewards.base import Ending, Reward, with_verdict
+from gvm_tasks.environments.base import Generate, Reward, with_verdict
+from gvm_tasks.rewards.context import Ending
 
 
 class Attempts(Protocol):
@@ -16,7 +16,6 @@ class Attempts(Protocol):
 
     async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, Ending | None]:
         """`Environment.rollout` without asking the reward. Only an episode that has failed has an outcome."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ def prepare(spec: EnvironmentSpec) -> None:
     # With any key, also that of an episode, openai-agents sends prompts and responses to OpenAI.
     if spec.agent and (_sets_variables() or "OPENAI_AGENTS_DISABLE_TRACING" not in os.environ):
         os.environ["OPENAI_AGENTS_DISABLE_TRACING"] = "1"
-    _UserCode.of(spec)
+    Hosted(spec)
     if (openai := sys.modules.get("openai")) is not None:
         with suppress(Exception):  # it only saves each worker the imports that a first client makes
             openai.OpenAI(base_url="http://127.0.0.1", api_key="unset").chat.completions  # noqa: B018
@@ -88,23 +88,14 @@ def load(spec: EnvironmentSpec) -> tuple[Callable[..., Any], None]:
     return lambda method, *arguments: getattr(hosted, method)(*arguments), None
 
 
-class _UserCode(NamedTuple):
-    functions: list[Callable[..., Any]]
-    factories: Mapping[str | None, Callable[[], Any]]
-    agent: Callable[..., Any] | None
-
-    @classmethod
-    def of(cls, spec: EnvironmentSpec) -> _UserCode:
-        functions = [imports.resolve(path, field="spec.environment.tools") for path in spec.tools]
-        agent = imports.resolve(spec.agent, field="spec.environment.agent") if spec.agent else None
-        return cls(functions, _factories(spec.class_) if spec.class_ else {}, agent)
-
-
 class Hosted:
     """One episode, or the description of the user's code."""
 
     def __init__(self, spec: EnvironmentSpec) -> None:
-        self._spec, self._imported = spec, _UserCode.of(spec)
+        self._spec = spec
+        self._functions = [imports.resolve(path, field="spec.environment.tools") for path in spec.tools]
+        self._agent = imports.resolve(spec.agent, field="spec.environment.agent") if spec.agent else None
+        self._factories = _factories(spec.class_) if spec.class_ else {}
         self._current: Any = None
         self._tools: dict[str, Callable[..., Any]] = {}
         self._runner = asyncio.Runner()  # one loop, because objects keep connections that belong to it
@@ -114,10 +105,10 @@ class Hosted:
         """Check the user's code. This loads transformers, so the process should not be used afterwards."""
         spec, tools, has_reward = self._spec, [], False
         checksum = "-".join(imports.checksum(path) for path in (*spec.tools, spec.class_, spec.agent) if path)
-        if self._imported.agent is not None:
+        if self._agent is not None:
             self._run_method()
             return Description([], has_reward=False, checksum=checksum)
-        for route in self._imported.factories or [None]:
+        for route in self._factories or [None]:
             self._select(route)
             tools.append((route, [_schema(name, tool) for name, tool in self._tools.items()]))
             has_reward |= hasattr(self._current, "get_reward")
@@ -130,9 +121,9 @@ class Hosted:
         if self._current is None:
             return "", False
         observation = self._await_if_needed(self._current.reset(**_accepted_keywords(self._current.reset, row)))
-        if observation is not None and (text := _as_text(observation)) is None:
+        if (text := "" if observation is None else _as_text(observation)) is None:
             raise CallError(f"returned {observation!r} ({type(observation).__name__}); return text or None")
-        return "" if observation is None else (text or "")[:_MAX_CHARACTERS], hasattr(type(self._current), DONE_METHOD)
+        return text[:_MAX_CHARACTERS], hasattr(type(self._current), DONE_METHOD)
 
     def call(self, name: str, arguments: Any) -> tuple[str, str, bool, Transient | None]:
         """A tool's result as TRL writes it, what it raised, whether it ran, and whether its failure may pass.
@@ -188,21 +179,19 @@ class Hosted:
         return AgentResult(None if reward is None else as_number(reward))
 
     def _run_method(self) -> Callable[..., Any]:
-        agent = self._imported.agent
-        assert agent is not None
-        run = getattr(agent(), "run", None) if inspect.isclass(agent) else agent
+        run = getattr(self._agent(), "run", None) if inspect.isclass(self._agent) else self._agent
         if not callable(run):
             raise CallError("has no method run; add async def run(self, data, **kwargs)")
         return run
 
     def _select(self, route: str | None) -> None:
-        factory = self._imported.factories.get(route)
+        factory = self._factories.get(route)
         chosen = None if factory is None else factory()
         if factory is not None and not callable(getattr(chosen, "reset", None)):
             raise CallError("has no method reset; add def reset(self, **row)")
         # From the class, because looking at the object's members would evaluate its properties.
         names = [name for name, _ in inspect.getmembers(type(chosen), inspect.isfunction) if not name.startswith("_")]
-        tools = [(getattr(function, "__name__", ""), function) for function in self._imported.functions]
+        tools = [(getattr(function, "__name__", ""), function) for function in self._functions]
         tools += [(name, getattr(chosen, name)) for name in names if name not in ("reset", "get_reward")]
         self._current, self._tools = chosen, dict(tools)
         if twice := [name for name, tool in tools if self._tools[name] is not tool]:

@@ -24,6 +24,7 @@ from gvm_tasks.environments.events import Events
 from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_tasks.environments.tool_calls import converted_arguments, fits_a_tool, looks_like_call
 from gvm_tasks.environments.tool_results import ResultFilter
+from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.text import CallError
 
@@ -75,6 +76,9 @@ class Recorder:
     `generate.max_tokens` more.
     """
 
+    result: Ending | CallError | UnrenderableError
+    """Set when the episode is over."""
+
     def __init__(
         self,
         spec: JobSpec,
@@ -94,15 +98,14 @@ class Recorder:
         self._tokens_left = generate.max_tokens
         self._last: tuple[RenderedText, Completion, bool] | None = None
         """What the last turn followed, that turn, and whether its last token is part of its text."""
-        self._transcript: list[str] = []
+        self.transcript = ""
+        """The text of all turns, and of what lies between them, without special tokens."""
         self._num_calls = self._num_tool_tokens = 0
         self.messages: list[Message] = []
         """All that followed the opening messages."""
-        self.observation = ""
-        """See `Ending.observation`."""
         self.num_turns = 0
         self.has_hit_limit = False
-        """Whether a turn was refused."""
+        """Whether a turn was refused. The episode then counts as cut off."""
         self._has_hit_own_limit = False
         """Whether the last turn was cut off by the `max_tokens` of its request, although the episode had room."""
         self.last_mistake = ""
@@ -127,16 +130,6 @@ class Recorder:
         else:
             self.note_call(name, error)
 
-    @property
-    def transcript(self) -> str:
-        """The text of all turns, and of what lies between them, without special tokens."""
-        return "".join(self._transcript)
-
-    def may_go_on(self) -> bool:
-        """Whether there may be another turn. If not, the episode counts as cut off."""
-        self.has_hit_limit |= self.num_turns >= self._max_turns or self._tokens_left < 1
-        return not self.has_hit_limit
-
     async def turn(
         self,
         messages: Sequence[Message],
@@ -148,11 +141,9 @@ class Recorder:
         max_calls: int | None = None,
         variables: Mapping[str, Any] | None = None,
     ) -> Turn | None:
-        """The policy's answer to a conversation. None if the episode has reached one of its limits.
+        """The policy's answer to a whole conversation. None if the episode has reached one of its limits.
 
         Args:
-            messages: the whole conversation.
-            tools: what the policy may call.
             max_tokens: limit of this turn.
             stop: the turn ends before the first of these texts.
             keeps_stop: it ends after that text instead.
@@ -162,7 +153,8 @@ class Recorder:
         Raises:
             UnrenderableError: the chat template rejects the messages, or the opening ones leave no room for a turn.
         """
-        if not self.may_go_on():
+        self.has_hit_limit |= self.num_turns >= self._max_turns or self._tokens_left < 1
+        if self.has_hit_limit:
             return None
         size = self._num_characters(messages, tools, variables, stop)
         if size > (limit := MAX_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens)):
@@ -187,14 +179,14 @@ class Recorder:
         if self._parts:
             self.messages += new
             self._num_tool_tokens += len(context.token_ids) if part.messages else 0
-            self._transcript.append(self.chat.decode(context.token_ids, is_plain=True) if part.messages else "\n")
+            self.transcript += self.chat.decode(context.token_ids, is_plain=True) if part.messages else "\n"
         if not part.messages:
             self._parts.append(part)
         part.append(context.token_ids, completion)
         part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
         self.messages.append(message)
         self.last_text = self.chat.decode(completion.token_ids.tolist(), is_plain=True)
-        self._transcript.append(self.last_text)
+        self.transcript += self.last_text
         self._tokens_left, self._last = budget - len(completion.token_ids), (context, completion, ends_in_text)
         self._has_hit_own_limit = completion.finish_reason != "stop" and (max_tokens or budget) < budget
         self.num_turns += 1

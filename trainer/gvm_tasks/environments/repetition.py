@@ -1,27 +1,21 @@
 """Repeats an episode whose tool or agent met an outage, with the turns that the policy has already taken."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext
 from copy import copy
 from functools import partial
-from typing import Protocol
 
 from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.environments.base import Generate
+from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.workers.outages import Service
 from gvm_tasks.workers.services import Services
 from gvm_tasks.workers.text import CallError
 
-
-class PlayedEpisode(Protocol):
-    """An episode that has ended."""
-
-    @property
-    def calls(self) -> Mapping[str, CallError | None]:
-        """See `Recorder.calls`."""
-        ...
+type Play = Callable[[int, Generate], Awaitable[Recorder]]
+"""Plays one prompt with a seed."""
 
 
 class Repeater:
@@ -35,10 +29,8 @@ class Repeater:
         self._controls: dict[str, tuple[int, _KeptTurns]] = {}
         """By the name of a tool: the seed and the turns of the last episode in which it has worked."""
 
-    async def play[E: PlayedEpisode](
-        self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate, *, is_urgent: bool = False
-    ) -> E:
-        """An episode in which nothing has failed because of an outage. `play` plays one prompt with a seed.
+    async def play(self, play: Play, seed: int, generate: Generate, *, is_urgent: bool = False) -> Recorder:
+        """An episode in which nothing has failed because of an outage.
 
         Raises:
             OutageError: an outage has lasted until the deadline.
@@ -76,15 +68,13 @@ class Repeater:
         finally:
             self._places.release()
 
-    async def _repeat[E: PlayedEpisode](self, episode: _Episode[E], name: str, failure: CallError | None) -> E:
+    async def _repeat(self, episode: _Episode, name: str, failure: CallError | None) -> Recorder:
         try:
             return await self._service(name).call(partial(episode.play_with, name), retries=1, failure=failure)
         except CallError:  # the episode itself is at fault, and counts as it is
             return episode.latest
 
-    async def _works_for_prompt[E: PlayedEpisode](
-        self, play: Callable[[int, Generate], Awaitable[E]], name: str
-    ) -> bool:
+    async def _works_for_prompt(self, play: Play, name: str) -> bool:
         """Whether the tool works if the prompt gets another episode's turns, for as long as there are any."""
         if name not in self._controls:
             return False
@@ -99,17 +89,17 @@ class Repeater:
         return self._by_name[name]
 
 
-class _Episode[E: PlayedEpisode]:
-    latest: E
+class _Episode:
+    latest: Recorder
 
-    def __init__(self, play: Callable[[Generate], Awaitable[E]], generate: Generate) -> None:
+    def __init__(self, play: Callable[[Generate], Awaitable[Recorder]], generate: Generate) -> None:
         self._play, self.turns = play, _KeptTurns(generate)
 
-    async def play(self) -> E:
+    async def play(self) -> Recorder:
         self.latest = await self._play(self.turns)
         return self.latest
 
-    async def play_with(self, name: str) -> E:
+    async def play_with(self, name: str) -> Recorder:
         """Play the episode, and raise the named tool's failure if there is one."""
         played = await self.play()
         if error := played.calls.get(name):

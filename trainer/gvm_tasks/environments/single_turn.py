@@ -6,8 +6,7 @@ import numpy as np
 
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
-from gvm_tasks.environments.base import Generate
-from gvm_tasks.rewards.base import Reward, with_verdict
+from gvm_tasks.environments.base import Generate, Reward, with_verdict
 from gvm_tasks.rewards.response_text import ResponseText
 
 

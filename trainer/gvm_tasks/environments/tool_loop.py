@@ -13,7 +13,7 @@ from gvm_tasks.environments.episodes import prefix_error, step_timeout
 from gvm_tasks.environments.hosted import DONE_METHOD, END_METHOD, ROUTE_COLUMN
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.prompts.prefill import without_prefill
-from gvm_tasks.rewards.snapshot import ObjectSnapshot
+from gvm_tasks.rewards.context import Ending
 from gvm_tasks.workers.text import CallError, line
 from gvm_tasks.workers.worker import Worker
 
@@ -30,7 +30,7 @@ class ToolLoop:
         self._wanted = ("environment" in types, "python" in types)
         self._has_warned = False
 
-    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
+    async def play(self, worker: Worker, recorder: Recorder) -> Ending:
         """See `EpisodeRunner.play`."""
         try:
             return await self._play(worker, recorder)
@@ -47,12 +47,12 @@ class ToolLoop:
                 logger.warning("%s %s; later failures are not logged", self._full_name(END_METHOD), line(str(error)))
             self._has_warned = True
 
-    async def _play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
+    async def _play(self, worker: Worker, recorder: Recorder) -> Ending:
         step, row = partial(self._step, worker, recorder), dict(recorder.prompt.row)
         route = None if None in self._tools else self._route(row.pop(ROUTE_COLUMN, None))
-        recorder.observation, can_end = await step("reset", "reset", route, row, recorder.seed)
+        observation, can_end = await step("reset", "reset", route, row, recorder.seed)
         (*before, last), prefill = without_prefill(list(recorder.prompt.messages))
-        messages: list[Message] = [*before, last | {"content": last["content"] + recorder.observation}, *prefill]
+        messages: list[Message] = [*before, last | {"content": last["content"] + observation}, *prefill]
         results, is_done = list[Message](), False
         while not is_done and (turn := await recorder.turn([*messages, *results], self._tools[route])):
             # A parsed turn includes its prefill.
@@ -64,10 +64,10 @@ class ToolLoop:
             if not results:
                 break
         recorder.add_unread(results)
-        if self._spec.class_ is None or not any(self._wanted):
-            return None, None
-        reward, state = await step("get_reward", "finish", *self._wanted)
-        return reward, state
+        wants_more = self._spec.class_ is not None and any(self._wanted)
+        reward, state = await step("get_reward", "finish", *self._wanted) if wants_more else (None, None)
+        messages, transcript = recorder.messages, recorder.transcript
+        return Ending(messages=messages, transcript=transcript, reward=reward, state=state, observation=observation)
 
     async def _result(self, worker: Worker, recorder: Recorder, call: Mapping[str, Any]) -> Message:
         name, arguments = call["function"]["name"], call["function"]["arguments"]

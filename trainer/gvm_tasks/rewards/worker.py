@@ -2,6 +2,9 @@
 
 import re
 import resource
+import socket
+import sys
+import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -18,13 +21,14 @@ from gvm_tasks.rewards.pattern import AnswerPattern
 from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.regex import RegexReward
 from gvm_tasks.rewards.score import Score, as_score
-from gvm_tasks.workers import connections
 from gvm_tasks.workers.serve import in_thread
 from gvm_tasks.workers.text import CallError, raised
 
 _MEMORY_BYTES = 4 * 2**30
 """Address space of a built-in reward, so that 9^9^9^9 cannot use up the machine's memory before its time limit. A
 user's function may reserve far more than it uses, as GPU libraries do."""
+_CONNECTED = threading.Event()
+"""Set once a watched function has tried to connect to a server, whose calls may cost money."""
 
 
 class RewardInfo(NamedTuple):
@@ -50,7 +54,7 @@ def load(
     whether it has connected to a server.
     """
     if is_watched:
-        connections.watch()
+        sys.addaudithook(_note_connection)
     if part.type == "http":
         from gvm_tasks.rewards.service import HttpReward  # httpx would slow the start of all other workers
 
@@ -146,9 +150,15 @@ def _last_start(pattern: str, text: str) -> int:
     return max((match.end() - len(match[0].lstrip()) for match in re.finditer(pattern, text)), default=-1)
 
 
+def _note_connection(event: str, arguments: tuple[Any, ...]) -> None:
+    is_tcp = event == "socket.connect" and arguments[0].family != socket.AF_UNIX
+    if is_tcp or (event == "import" and arguments[0] == "grpc"):  # which has sockets of its own
+        _CONNECTED.set()
+
+
 async def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str] | bool:
     if not arguments:
-        return connections.has_connected()
+        return _CONNECTED.is_set()
     if isinstance(arguments[0], Response):
         return [raised(each) if isinstance(each, CallError) else each for each in await reward.score_group(arguments)]
     return as_score(await reward.score(*arguments))

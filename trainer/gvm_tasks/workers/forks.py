@@ -58,6 +58,7 @@ class Forks:
         async with self._slots:
             worker = await self._new_worker()
             try:
+                await worker.load(self._load, self._argument)
                 yield worker
                 await worker.finish()
             finally:
@@ -79,12 +80,7 @@ class Forks:
             worker = _ForkedWorker(self._server, **self._settings)
             self._all.add(worker)
             await worker.until_started()
-        try:
-            await worker.load(self._load, self._argument)
-        except BaseException:
-            await self._close(worker)
-            raise
-        return worker
+            return worker
 
     async def _close(self, worker: Worker) -> None:
         self._all.discard(worker)
@@ -135,20 +131,25 @@ class _ForkedWorker(Worker):
     check_seconds = 0.5  # there are hundreds
 
     def __init__(self, server: _ForkServer, **settings: Any) -> None:
-        self._forked = _ForkedProcess(server)
+        self._server, self._pid = server, 0
+        self._code: int | None = None
         super().__init__(**settings)
 
     def _start(self, theirs: socket.socket, *_: Any, **__: Any) -> None:
-        self._process: Any = self._forked
         with suppress(OSError):  # `until_started` then finds the connection closed
-            socket.send_fds(self._forked.server.control, [b"+"], [theirs.fileno()])
+            socket.send_fds(self._server.control, [b"+"], [theirs.fileno()])
+
+    def _exit_code(self) -> int | None:
+        if self._code is None:
+            self._code = self._server.exit_code(self._pid) if self._pid else 1
+        return self._code
 
     async def until_started(self) -> None:
         self._socket.setblocking(False)
         with suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(_FORK_SECONDS):
-                self._forked.pid = int.from_bytes(await asyncio.get_running_loop().sock_recv(self._socket, 8))
-        if not self._forked.pid:
+                self._pid = int.from_bytes(await asyncio.get_running_loop().sock_recv(self._socket, 8))
+        if not self._pid:
             await self.close()
             raise LostError("got no process; lower the concurrency, or give the learner more memory")
 
@@ -165,21 +166,8 @@ class _ForkedWorker(Worker):
     async def _until_ended(self) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(_EXIT_SECONDS):
-                while self._forked.poll() is None:  # it is another process's child
+                while self._exit_code() is None:  # it is another process's child
                     await asyncio.sleep(0.01)
-
-
-class _ForkedProcess:
-    """What `Worker` uses of a `Popen`."""
-
-    def __init__(self, server: _ForkServer) -> None:
-        self.server, self.pid = server, 0
-        self._code: int | None = None
-
-    def poll(self) -> int | None:
-        if self._code is None:
-            self._code = self.server.exit_code(self.pid) if self.pid else 1
-        return self._code
 
 
 def _load_server(descriptor: int, prepare: Callable[[Any], None], argument: Any) -> tuple[Callable[[], None], None]:

@@ -21,10 +21,14 @@ _FIX = 'write "package.module:function", with the package on PYTHONPATH'
 def resolve(path: str, *, field: str) -> Callable[..., Any]:
     """Import the function or class that `path` names.
 
+    The user's folder goes first on the import path, also for processes that the user's code starts.
+
     Raises:
         ValueError: it cannot be imported, or is not callable. The message starts with `field`.
     """
-    _add_code_folder()
+    if (folder := os.environ.get(env.WORKER_PATH)) and sys.path[0] != folder:
+        sys.path.insert(0, folder)
+        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [folder, os.environ.get("PYTHONPATH")]))
     return _import_callable(path, field=field)
 
 
@@ -58,13 +62,6 @@ def resolve_in_learner(path: str, *, field: str) -> Callable[..., Any]:
 def checksum(path: str) -> str:
     """Checksum of the user's files, which may be edited while a run is stopped. Call it after `resolve`."""
     return "-".join(sha256(file) for file in _user_files(path.partition(":")[0]))
-
-
-def _add_code_folder() -> None:
-    """Put the user's folder first on the import path, also for processes that the user's code starts."""
-    if (folder := os.environ.get(env.WORKER_PATH)) and sys.path[0] != folder:
-        sys.path.insert(0, folder)
-        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [folder, os.environ.get("PYTHONPATH")]))
 
 
 def _user_files(module_name: str) -> list[Path]:

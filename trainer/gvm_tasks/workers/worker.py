@@ -142,8 +142,12 @@ class Worker:
             # torchrun signals a rank's whole process group, but a learner that is stopping may still need verdicts.
             process_group=0 if "TORCHELASTIC_RUN_ID" in os.environ else None,
         )
+        self._pid = self._process.pid
         self._output = threading.Thread(target=forward, args=(self._process.stdout, name), daemon=True)
         self._output.start()
+
+    def _exit_code(self) -> int | None:
+        return self._process.poll()
 
     async def _request(self, number: int, message: object, seconds: float) -> Reply:
         if self._writer is None or self.ended.is_set():
@@ -181,11 +185,11 @@ class Worker:
             # A call may wait behind others that block the process, so it is overdue only if none of them is answered.
             now = time.monotonic() - _GRACE_SECONDS * self.is_concurrent
             overdue = [c for c in self._calls.values() if now > max(c.sent, self._last_reply) + c.seconds]
-            if (code := self._process.poll()) is not None:
+            if (code := self._exit_code()) is not None:
                 self._terminate(f"crashed its worker with exit code {code}")
             elif overdue:
                 self._terminate(took_longer(overdue[0].seconds), is_timeout=True)
-            elif resident_bytes(self._process.pid) > self._memory_gib * 2**30:
+            elif resident_bytes(self._pid) > self._memory_gib * 2**30:
                 self._terminate(f"used more than the {self._memory_gib:g} GiB of {self._memory_field}")
             elif self._is_stuck and not self._calls:
                 self._terminate("was replaced")
@@ -194,8 +198,8 @@ class Worker:
         if self.ended.is_set():
             return
         self.ended.set()
-        if self._process.poll() is None:
-            _kill_with_children(self._process.pid)
+        if self._exit_code() is None:
+            _kill_with_children(self._pid)
         for task in self._tasks:
             task.cancel()
         if self._writer is None:

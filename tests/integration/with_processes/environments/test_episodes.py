@@ -23,7 +23,7 @@ from gvm_tasks.datatypes.samples import Prompt, Rollout
 from gvm_tasks.environments.agent_run import AgentRun
 from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.environments.startup import start_workers
-from gvm_tasks.rewards.base import Ending
+from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.snapshot import Restored
 from gvm_tasks.rewards.verifier import Verdict
@@ -40,8 +40,6 @@ REWARD = {
 
 class Player:
     """Plays episodes in one environment. As their reward it accepts a 7 from the environment."""
-
-    checksum, num_waiting = "", 0
 
     def __init__(self, runner: asyncio.Runner, stack: AsyncExitStack, environment: dict[str, Any]) -> None:
         self.runner, self.tokenizer, spec = runner, tokenizer_with(), spec_with(LIMITS | environment, reward=REWARD)
