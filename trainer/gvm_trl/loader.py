@@ -4,7 +4,7 @@ TRL's own loader reads ahead, so it would choose before the latest rewards are k
 """
 
 from collections.abc import Callable, Iterator
-from functools import cached_property
+from functools import cache
 from typing import Any, Self
 
 from accelerate.data_loader import DataLoaderDispatcher, DataLoaderShard  # type: ignore[import-untyped]  # no hints
@@ -47,14 +47,10 @@ class _Batch:
     """Row numbers that are only chosen when they are read, which the batches that a resumed run skips never are."""
 
     def __init__(self, choose: Choose) -> None:
-        self._choose = choose
-
-    @cached_property
-    def _rows(self) -> list[int]:
-        return self._choose()
+        self._rows = cache(choose)
 
     def __iter__(self) -> Iterator[int]:
-        return iter(self._rows)
+        return iter(self._rows())
 
 
 class _Batches:

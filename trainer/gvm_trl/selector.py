@@ -74,7 +74,8 @@ class Selector:
             seed=(self._seed, self._iteration),
             unpredicted=belief.unpredicted,
             is_broad=True,
-            focus=self._focus(),
+            # Mild if the choice mainly rests on predictions, and sharp if it rests on each row's own results.
+            focus=0.0 if self._tokenise is not None and not self._known.any() else 1.0,
         )
         decision = GvmAuto().decide(block)
         assert decision.chances is not None, "gvm_auto knows them"
@@ -82,10 +83,6 @@ class Selector:
         choice.beliefs, choice.chances = (belief.a / (belief.a + belief.b)).tolist(), decision.chances.tolist()
         self.open_choices.add(choice)
         return choice.rows
-
-    def _focus(self) -> float:
-        """Mild if the choice mainly rests on predictions, and sharp if it rests on each row's own results."""
-        return 0.0 if self._tokenise is not None and not self._known.any() else 1.0
 
     def observe(
         self, rows: IntArray, deciding: FloatArray, totals: FloatArray, threshold: float

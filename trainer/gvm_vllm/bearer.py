@@ -25,11 +25,9 @@ class JobToken:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
-        if scope["type"] == "lifespan" or scope["path"] in OPEN_PATHS or self._has_token(scope):
+        is_open = scope["type"] == "lifespan" or scope["path"] in OPEN_PATHS
+        if is_open or hmac.compare_digest(dict(scope["headers"]).get(b"authorization", b""), self._expected):
             await self._app(scope, receive, send)
         else:
             refusal = PlainTextResponse(_REFUSAL, HTTPStatus.UNAUTHORIZED, {"WWW-Authenticate": "Bearer"})
             await refusal(scope, receive, send)
-
-    def _has_token(self, scope: Scope) -> bool:
-        return hmac.compare_digest(dict(scope["headers"]).get(b"authorization", b""), self._expected)

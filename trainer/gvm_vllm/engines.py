@@ -7,7 +7,7 @@ transfer to one of them changes none. vLLM records the policy version in `/finis
 
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
@@ -72,9 +72,6 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
     @abstractmethod
     def _fetch(self, shards: Sequence[Shard]) -> list[Path]:
         """A local, verified file for each shard. Raises WeightsRejectedError."""
-
-    def _release(self) -> None:
-        """Delete what `_fetch` created."""
 
     def start_weight_update(self) -> None:
         """Discard an earlier unfinished update. Only the load stage changes the model."""
@@ -158,7 +155,6 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
 
     def _forget(self) -> None:
         self._shards, self._paths = [], []
-        self._release()
 
 
 class HttpWeightEngine(StagedEngine):
@@ -173,9 +169,7 @@ class HttpWeightEngine(StagedEngine):
         """Remember how to reach the learner."""
         if init_info.attempts < 1:
             raise ValueError(f"attempts: got {init_info.attempts}, at least 1 is needed")
-        self._source = HttpSource(
-            token=init_info.token, timeout_seconds=init_info.timeout_seconds, attempts=init_info.attempts
-        )
+        self._source = HttpSource(**asdict(init_info))
 
     def _fetch(self, shards: Sequence[Shard]) -> list[Path]:
         if self._source is None:
@@ -183,7 +177,8 @@ class HttpWeightEngine(StagedEngine):
         self._spool = Spool()
         return self._source.fetch(shards, Path(self._spool.name))
 
-    def _release(self) -> None:
+    def _forget(self) -> None:
+        super()._forget()
         if self._spool is not None:
             stop_sharing(Path(self._spool.name).iterdir())
             self._spool.cleanup()

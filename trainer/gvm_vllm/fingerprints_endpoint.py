@@ -47,7 +47,7 @@ def of_model(model: Any, parallel: Any) -> dict[str, Fingerprints]:
     held = {"parameters": _of_model(model, parallel), "buffers": {n: fingerprint(b) for n, b in buffers.items()}}
     weights = dict(unquantised(model.named_parameters())) | buffers
     if model not in _ORIGINALS:
-        _ORIGINALS[model] = OriginalWeights.of(weights, held["parameters"] | held["buffers"])
+        _ORIGINALS[model] = OriginalWeights(weights, held["parameters"] | held["buffers"])
     original = _ORIGINALS[model]
     staying = {name: weight for name, weight in weights.items() if not (parallel.enable_eplb and ".experts." in name)}
     return held | {

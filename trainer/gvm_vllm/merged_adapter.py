@@ -28,11 +28,9 @@ def merged(
     renamed: Callable[[str], str | None] = str,
     on_merged: Callable[[str, Tensor], None] = lambda *_: None,
 ) -> Iterator[Named]:
-    """The base weights, with the adapter added.
+    """All weights of the model, with all matrices of the adapter added.
 
     Args:
-        base: all weights of the model, by name.
-        adapter: all matrices of the adapter, by name.
         dtype: number format of the policy, on the learner and on this server.
         device: device on which to multiply the matrices.
         renamed: the server's name for a weight. Gemma 3's files and the learner have different ones.

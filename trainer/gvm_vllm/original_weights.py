@@ -5,8 +5,6 @@ of how vLLM names or converts a weight. The worker keeps this record, so a learn
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Self
 
 from torch import Tensor
 
@@ -18,20 +16,14 @@ _LARGEST_ROUNDING = 0.1
 and the learner sends A_log in bfloat16. Wrong or misplaced numbers change a weight by about its own size."""
 
 
-@dataclass(frozen=True, slots=True)
 class OriginalWeights:
     """A worker's weights before the first sync."""
 
-    fingerprints: Fingerprints
-    samples: dict[str, Tensor]
-    """Evenly spaced numbers of each weight."""
-    nonzero: frozenset[str]
-
-    @classmethod
-    def of(cls, weights: Mapping[str, Tensor], fingerprints: Fingerprints) -> Self:
-        """Record these weights."""
-        samples = {name: _sample(weight) for name, weight in weights.items()}
-        return cls(fingerprints, samples, frozenset(name for name, weight in weights.items() if not _is_zero(weight)))
+    def __init__(self, weights: Mapping[str, Tensor], fingerprints: Fingerprints) -> None:
+        self.fingerprints = fingerprints
+        self.samples = {name: _sample(weight) for name, weight in weights.items()}
+        """Evenly spaced numbers of each weight."""
+        self.nonzero = {name for name, weight in weights.items() if not _is_zero(weight)}
 
     def zeroed(self, weights: Mapping[str, Tensor]) -> Fingerprints:
         """The weights that were not zero, and are now."""

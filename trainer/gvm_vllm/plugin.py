@@ -12,7 +12,6 @@ from types import ModuleType, SimpleNamespace
 from typing import Any
 
 from gvm_host.tokenizer_file import read_tokenizer
-from gvm_vllm.private_names import replace
 from gvm_vllm.without_torchvision import use_pillow
 
 logger = logging.getLogger(__name__)
@@ -36,8 +35,6 @@ def register() -> None:
     from vllm.platforms import current_platform
     from vllm.v1.worker.worker_base import WorkerBase
 
-    from gvm_vllm.cpu_linear import replace_linear
-    from gvm_vllm.cpu_speculation import keep_temperatures
     from gvm_vllm.fingerprints_endpoint import WORKER_METHOD, of_worker
 
     use_pillow()
@@ -47,12 +44,7 @@ def register() -> None:
     for module, model in _MODELS.items():
         ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")
     if current_platform.is_cpu():
-        # On CPUs vLLM repacks each linear weight for oneDNN when loading. After a reload in place, the packed copy
-        # refers to a tensor that no longer exists, and the server answers with garbage without any error.
-        # torch's own products read the weight itself.
-        replace(_cpu_operations(), "_supports_onednn", False)
-        replace_linear()
-        keep_temperatures()
+        _replace_cpu_kernels()
 
     registered = WeightTransferEngineFactory._registry
     for name, engine in (("gvm_http", "HttpWeightEngine"), ("gvm_filesystem", "FilesystemWeightEngine")):
@@ -60,9 +52,36 @@ def register() -> None:
             WeightTransferEngineFactory.register_engine(name, "gvm_vllm.engines", engine)
 
 
-def _cpu_operations() -> ModuleType:
-    """The module of vLLM's operations for CPUs. Releases before 0.34 have them among all others."""
-    return import_module("vllm._cpu_ops" if find_spec("vllm._cpu_ops") else "vllm._custom_ops")
+def replace(module: ModuleType, name: str, value: object) -> None:
+    """Set a private name of vLLM. A plain assignment would succeed, and do nothing, after vLLM has renamed it.
+
+    Raises:
+        RuntimeError: this release of vLLM does not have it.
+    """
+    if not hasattr(module, name):
+        from vllm import __version__
+
+        raise RuntimeError(
+            f"vLLM {__version__} has no {module.__name__}.{name}, which GVM must replace to sample correctly; "
+            "install the tested version with gvm setup"
+        )
+    setattr(module, name, value)
+
+
+def _replace_cpu_kernels() -> None:
+    """Call this before a worker registers the kernels, or creates a model."""
+    from vllm.model_executor.layers import utils
+
+    from gvm_vllm import cpu_kernels
+
+    # On CPUs vLLM repacks each linear weight for oneDNN when loading. After a reload in place, the packed copy refers
+    # to a tensor that no longer exists, and the server answers with garbage without any error. torch's own products
+    # read the weight itself.
+    operations = "vllm._cpu_ops" if find_spec("vllm._cpu_ops") else "vllm._custom_ops"  # the latter before vLLM 0.34
+    replace(import_module(operations), "_supports_onednn", False)
+    replace(utils, "cpu_unquantized_gemm", cpu_kernels.linear)
+    if find_spec("vllm.utils.cpu_triton_utils") is not None:  # before vLLM 0.34
+        replace(import_module("vllm.utils.cpu_triton_utils"), "_expand_kernel_impl", cpu_kernels.expand)
 
 
 def follow_tokenizer_files() -> None:

@@ -11,11 +11,11 @@ import asyncio
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
+from starlette.datastructures import State
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 from vllm.exceptions import RetryableRequestError, VLLMClientError
-from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
 from gvm_vllm import fingerprints_endpoint
@@ -67,36 +67,28 @@ class SamplesEndpoint:
             await self._app(scope, receive, send)
 
     async def _sample(self, scope: Scope, receive: Receive, send: Send) -> None:
-        engine: EngineClient = scope["app"].state.engine_client
+        state = scope["app"].state
         try:
             options = read_options(scope["query_string"])
-            call = read_call(await _read_body(Request(scope, receive)), engine.model_config)
-            params = [_sampling_params(call, row) for row in range(len(call.rows))]
+            call = read_call(await _read_body(Request(scope, receive)), state.engine_client.model_config)
+            answer = _Answer(state, call, options)
         except (BadCallError, VLLMClientError) as error:
             line = " ".join(str(error).split())
             await PlainTextResponse(f"{line}\n", status_code=400)(scope, receive, send)
-            return
         except ClientDisconnect:
             return
-        await _Answer(engine, call, options, params, policy_adapter(scope["app"].state)).stream(receive, send)
+        else:
+            await answer.stream(receive, send)
 
 
 class _Answer:
     """A call in progress: one task per row, whose lines go into one queue."""
 
-    def __init__(
-        self,
-        engine: EngineClient,
-        call: Call,
-        options: Options,
-        params: list[SamplingParams],
-        adapter: LoRARequest | None,
-    ) -> None:
-        self._engine = engine
-        self._call, self._options = call, options
-        self._params = params
-        self._adapter = adapter
-        self._inputs = ImageInputs(engine, call)
+    def __init__(self, state: State, call: Call, options: Options) -> None:
+        self._engine: EngineClient = state.engine_client
+        self._call, self._options, self._adapter = call, options, policy_adapter(state)
+        self._params = [_sampling_params(call, row) for row in range(len(call.rows))]
+        self._inputs = ImageInputs(self._engine, call)
         self._asking = asyncio.Lock()  # one row at a time asks whether the engine is paused
         self._name = f"gvm-{uuid4().hex[:16]}"
         # There is at most one line per row, and the number of rows is limited, so a slow client only affects itself.

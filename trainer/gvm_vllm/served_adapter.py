@@ -58,11 +58,7 @@ def policy_adapter(state: Any) -> LoRARequest | None:
 
 
 class ServedAdapter:
-    """Keeps the adapter's folder up to date. Each worker of a server writes the same files.
-
-    Args:
-        model: vLLM's model, with its LoRA layers.
-    """
+    """Keeps the adapter's folder up to date. Each worker of a server writes the same files."""
 
     def __init__(self, model: Any) -> None:
         self._model, manager = model, model.lora_manager

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 import torch
 
-from gvm_vllm import cpu_linear
-from gvm_vllm.cpu_linear import distinct_rows, linear
+from gvm_vllm import cpu_kernels
+from gvm_vllm.cpu_kernels import distinct_rows, linear
 
 
 @pytest.mark.parametrize("has_bias", [False, True])
@@ -40,7 +40,7 @@ def test_a_layer_that_vllm_has_packed_keeps_its_own_kernel():
 @pytest.mark.parametrize("is_emulated", [False, True])
 @pytest.mark.parametrize("num_tokens", [0, 3, 20])
 def test_a_product_in_bfloat16_is_rounded_once(monkeypatch, is_emulated, num_tokens):
-    monkeypatch.setattr(cpu_linear, "_emulates_bfloat16", lambda: is_emulated)
+    monkeypatch.setattr(cpu_kernels, "_emulates_bfloat16", lambda: is_emulated)
     x, weight, bias = (torch.randn(shape).bfloat16() for shape in [(num_tokens, 256), (9000, 256), (9000,)])
     product = linear(SimpleNamespace(cpu_linear=torch.nn.functional.linear), x.repeat(2, 1), weight, bias)
     exact = torch.nn.functional.linear(x.float(), weight.float(), bias.float()).repeat(2, 1)

@@ -2,7 +2,7 @@
 
 import torch
 
-from gvm_vllm.cpu_speculation import expand
+from gvm_vllm.cpu_kernels import expand
 
 
 def test_each_drafted_token_gets_the_temperature_of_its_request() -> None:

@@ -5,7 +5,7 @@ from types import ModuleType, SimpleNamespace
 
 import pytest
 
-from gvm_vllm.private_names import replace
+from gvm_vllm.plugin import replace
 
 
 def test_a_name_that_is_gone_is_reported_with_the_version(monkeypatch):

@@ -1,4 +1,4 @@
-"""Multiplies by large weights faster on CPUs.
+"""Our kernels for CPUs: `linear` multiplies by large weights faster, and `expand` mends one of vLLM's.
 
 vLLM's prefix cache shares only whole blocks, and only those of prompts. So a step often computes the same token in the
 same context many times: in a template's last tokens, in the rest of a group's prompt, and in responses that begin
@@ -16,8 +16,6 @@ from typing import Any
 import numpy as np
 import torch
 from torch import Tensor
-
-from gvm_vllm.private_names import replace
 
 _FEWEST_WEIGHTS = 2**17
 """For smaller matrices, comparing and transposing cost more than they save."""
@@ -71,8 +69,18 @@ def distinct_rows(x: Tensor) -> tuple[Tensor, Tensor | None]:
     return x.index_select(0, torch.from_numpy(firsts)), torch.from_numpy(positions)
 
 
-def replace_linear() -> None:
-    """Replace vLLM's function. Call this before a model is created."""
-    from vllm.model_executor.layers import utils
+def expand(
+    output: torch.Tensor,
+    input_val: torch.Tensor,
+    cu_num_tokens: torch.Tensor,
+    replace_from: float,
+    replace_to: float,
+    MAX_NUM_TOKENS: int | None = None,  # noqa: ARG001 (vLLM's signature)
+) -> None:
+    """Repeat each request's value for its tokens. `cu_num_tokens` is the running sum of their numbers.
 
-    replace(utils, "cpu_unquantized_gemm", linear)
+    Without Triton, vLLM repeats temperatures into an integer copy of its output. Drafted tokens would be checked at
+    whatever temperature the memory held, and at 1 the log-probabilities would not even show it.
+    """
+    counts = torch.diff(cu_num_tokens, prepend=cu_num_tokens.new_zeros(1))
+    output.copy_(input_val.masked_fill(input_val == replace_from, replace_to).repeat_interleave(counts))
