@@ -9,10 +9,15 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from gvm_api.spec import RewardSpec
 from gvm_tasks.rewards.context import Response
+from gvm_tasks.rewards.python import PythonReward
 
 
 def part_of(**fields):
     return RewardSpec.model_validate(fields).deciding
+
+
+def python_reward(function, field="reward", **fields):
+    return PythonReward(part_of(type="python", function=function, **fields), field)
 
 
 def submit(verifier, *response):

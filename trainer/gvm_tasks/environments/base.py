@@ -18,9 +18,11 @@ class Generate(Protocol):
     @property
     def max_tokens(self) -> int:
         """Number of tokens that may follow the prompt in this rollout."""
+        ...
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
         """Let the policy continue the token IDs, by at most `max_tokens` or else `self.max_tokens`."""
+        ...
 
 
 class Reward(Protocol):
@@ -28,9 +30,11 @@ class Reward(Protocol):
 
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         """Judge one rollout, within a time limit. A failure is a verdict without a reward, not an exception."""
+        ...
 
     async def score_group(self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]]) -> list[Verdict]:
         """Like `score`, for all rollouts of a prompt. Parts with `scope: group` get them in one call, in this order."""
+        ...
 
 
 class Environment(Protocol):
@@ -41,6 +45,7 @@ class Environment(Protocol):
 
         The caller sets its stage and index. The next attempt at the same prompt has the seed `seed + 1`.
         """
+        ...
 
 
 def with_verdict(rollout: Rollout, verdict: Verdict) -> Rollout:

@@ -25,6 +25,7 @@ class EpisodeRunner(Protocol):
 
     async def play(self, worker: Worker, recorder: Recorder) -> Ending:
         """Play the episode to its end. If the user's code fails, raises a CallError that begins with its name."""
+        ...
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

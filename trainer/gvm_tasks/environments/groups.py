@@ -16,6 +16,7 @@ class Attempts(Protocol):
 
     async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, Ending | None]:
         """`Environment.rollout` without asking the reward. Only an episode that has failed has an outcome."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)

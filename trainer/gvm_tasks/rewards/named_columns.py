@@ -22,11 +22,8 @@ class NamedColumns:
         names = parameters.column_names(convention)
         self._takes_all = names is None
         self._names = [name for name in (parameters.names if names is None else names) if name not in self._given]
-
-    @property
-    def names(self) -> list[str] | None:
+        self.names = None if self._takes_all and parameters.reads_any else self._names
         """Under which names it may read a column. None for any."""
-        return None if self._takes_all and self._parameters.reads_any else self._names
 
     def cells(self, context: Context) -> dict[str, Any]:
         """The cells by the names of their parameters, and keywords. An empty cell leaves a parameter its default.

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from gvm_api.errors import SpecError
-from gvm_api.spec.reward import Signature
+from gvm_api.spec.reward import Judge
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.context import NO_CONTEXT, Context, Response
 from gvm_tasks.rewards.named_columns import NamedColumns, missing_column
@@ -23,35 +23,25 @@ class PythonReward:
     """Calls a function in the way that `signature` or its parameters ask for. For an async one, await the result.
 
     A class or function that takes just `arguments` is a factory, and what it returns is the reward.
-    `include_thinking` is as in the spec, and `takes_groups` stands for `scope: group`.
 
     Raises:
         ValueError: the path cannot be imported, or it is unclear how to call what it names.
     """
 
-    def __init__(
-        self,
-        path: str,
-        include_thinking: bool | None = None,
-        arguments: Mapping[str, Any] | None = None,
-        field: str = "reward",
-        signature: Signature | None = None,
-        *,
-        takes_groups: bool = False,
-    ) -> None:
-        self._path, self._field, self._include_thinking = path, field, include_thinking
-        self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
+    def __init__(self, spec: Judge, field: str = "reward") -> None:
+        self._spec, self._path, self._field = spec, spec.function or "", field
+        self._function, self._arguments = imports.resolve(self._path, field=f"{field}.function"), dict(spec.arguments)
         self._parameters = Parameters(self._function, self._arguments)
-        convention = self._parameters.convention(signature, takes_groups=takes_groups)
+        convention = self._parameters.convention(spec)
         may_be_reward = convention is not None and not inspect.isclass(self._function)
         if callable(product := self._call_factory(may_be_reward=may_be_reward)):
             self._function, self._arguments, self._parameters = product, {}, Parameters(product)
-            convention = self._parameters.convention(signature, takes_groups=takes_groups)
+            convention = self._parameters.convention(spec)
         if convention is None:
-            raise self._signature_error(signature, takes_groups)
+            raise self._signature_error()
         self.convention, self.is_async = convention, is_async(self._function)
-        self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
-        self._columns = NamedColumns(self._parameters, convention, is_inferred=self._is_inferred)
+        self._reads_chat, self._is_probed = spec.signature == "trl_chat", False
+        self._columns = NamedColumns(self._parameters, convention, is_inferred=spec.signature is None)
 
     def _call_factory(self, *, may_be_reward: bool) -> Any:
         """What the function returns when called with only `arguments`. None if it is not a factory."""
@@ -120,7 +110,7 @@ class PythonReward:
     async def score_group(self, responses: Sequence[Response]) -> list[Score | CallError]:
         """Like `score`, for one call of a function for TRL. Plain rows are text, unless it reads them as messages."""
         responses, context = list(map(self._for_trl, responses)), responses[0].context
-        if self._reads_chat or not self._is_inferred or context.ending or not isinstance(context.question, str):
+        if self._reads_chat or self._spec.signature or context.ending or not isinstance(context.question, str):
             return await self._call_trl(responses, as_chat=self._reads_chat)
         try:
             scores = await self._call_trl(responses, as_chat=False)
@@ -157,22 +147,22 @@ class PythonReward:
     def _for_trl(self, response: Response) -> Response:
         text, answer, context = response
         frame = context.frame
-        if self._include_thinking is not None:  # the job, and not the tokenizer, says what the content is
+        if self._spec.include_thinking is not None:  # the job, and not the tokenizer, says what the content is
             context = replace(context, frame=frame._replace(trl_message=None))
-        if frame.trl_text is None or self._include_thinking is False:
+        if frame.trl_text is None or self._spec.include_thinking is False:
             return Response(self._visible_text(text, context), answer, context)
         return Response(frame.trl_text, answer, context)
 
     def _visible_text(self, text: str, context: Context) -> str:
-        return thinking.reply(context.frame.opened + text) or "" if self._include_thinking is False else text
+        return thinking.reply(context.frame.opened + text) or "" if self._spec.include_thinking is False else text
 
     def _taken(self, keywords: Mapping[str, Any]) -> dict[str, Any]:
         parameters = self._parameters
         return {name: value for name, value in keywords.items() if parameters.takes_any or name in parameters.names}
 
-    def _signature_error(self, signature: Signature | None, takes_groups: bool) -> SpecError:
-        name = self._path.partition(":")[2]
-        if takes_groups:
+    def _signature_error(self) -> SpecError:
+        name, signature = self._path.partition(":")[2], self._spec.signature
+        if self._spec.scope == "group":
             return SpecError(
                 f"{self._field}.function",
                 f"{self._path!r} takes ({self._parameters}), but scope group passes lists, as TRL does",

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from gvm_api.spec.reward import Signature
+from gvm_api.spec.reward import Judge
 from gvm_tasks.workers.imports import signature_of
 
 _OF_TRL = {"prompts", "completions", "completion_ids", "environments"}
@@ -114,15 +114,15 @@ class Parameters:
         named = {name for name, parameter in self._all.items() if not _is_variadic(parameter)}
         return bool(named) and named.isdisjoint({*_NAMES["response"], *_OF_TRL})
 
-    def convention(self, signature: Signature | None, *, takes_groups: bool) -> Convention | None:
+    def convention(self, spec: Judge) -> Convention | None:
         """The convention that `reward.signature` sets, or else the names ask for. None if it is unclear, or unfit."""
         names = set(self.names)
         trl = Convention("trl") if self._takes_keywords(names) and (self.takes_any or names & _OF_TRL) else None
         is_verl = self._takes_keywords(names & _OF_VERL) and self.required <= _OF_VERL
         verl = Convention("verl", _roles(_OF_VERL)) if is_verl else None
-        if signature is not None:
+        if (signature := spec.signature) is not None:
             return {"plain": self._positional_convention(2), "trl": trl, "trl_chat": trl, "verl": verl}[signature]
-        if takes_groups:  # only TRL's convention has lists
+        if spec.scope == "group":  # only TRL's convention has lists
             is_single = _OF_TRL.isdisjoint(names) and self.required and self.binds("", "")
             return None if is_single else trl
         num_positional = 1 if any(map(self._is_own_setting, self.names[1:2])) else 2

@@ -108,14 +108,7 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
         case "regex":
             return RegexReward(spec.pattern or "", include_thinking=include_thinking)
         case "python":
-            return PythonReward(
-                spec.function or "",
-                spec.include_thinking,
-                spec.arguments,
-                field,
-                spec.signature,
-                takes_groups=spec.scope == "group",
-            )
+            return PythonReward(spec, field)
         case _:
             raise SpecError(
                 f"{field}.type", f"{spec.type} is no function of a response and its answer", "use a Verifier"

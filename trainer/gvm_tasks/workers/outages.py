@@ -9,6 +9,7 @@ import itertools
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
 from typing import Literal
 
 from gvm_api.outages import Outage, OutageError, backoff_seconds
@@ -30,48 +31,42 @@ _FIRST_SUCCESS_SECONDS = 10.0
 """How long a failed call waits for another to succeed, if there is nothing to probe with yet."""
 
 
+@dataclass(eq=False)
 class Service:
-    """A judge or a tool, in one event loop.
+    """A judge or a tool, in one event loop."""
 
-    Args:
-        outage: None never waits, and only repeats calls as often as they allow.
-        concurrency: most calls at a time. The others wait here, where a pause reaches them.
-        num_probes: number of successful calls that are kept as probes, as a uniform sample of all.
-        needs_majority: whether most probes have to fail in an outage, or only one. A tool may reach many servers.
-        is_remote: whether any failure may be an outage, also before there are probes. In new code it may be a bug.
-        confirms_failures: whether every failed call is repeated, because its failure will be penalised.
-        on_first_success: called once.
-    """
+    outage: Outage | None = None
+    """None never waits, and only repeats calls as often as they allow."""
+    _: KW_ONLY
+    concurrency: int
+    """Most calls at a time. The others wait here, where a pause reaches them."""
+    num_probes: int = 1
+    """Number of successful calls that are kept as probes, as a uniform sample of all."""
+    needs_majority: bool = False
+    """Whether most probes have to fail in an outage, or only one. A tool may reach many servers."""
+    is_remote: bool = False
+    """Whether any failure may be an outage, also before there are probes. In new code it may be a bug."""
+    confirms_failures: bool = False
+    """Whether every failed call is repeated, because its failure will be penalised."""
+    on_first_success: Callable[[], None] = lambda: None
 
-    def __init__(
-        self,
-        outage: Outage | None = None,
-        *,
-        concurrency: int,
-        num_probes: int = 1,
-        needs_majority: bool = False,
-        is_remote: bool = False,
-        confirms_failures: bool = False,
-        on_first_success: Callable[[], None] = lambda: None,
-    ) -> None:
-        self._outage, self._on_first_success = outage, on_first_success
-        self._num_probes, self._needs_majority, self._is_remote = num_probes, needs_majority, is_remote
-        self._confirms_failures, self._first_success = confirms_failures, asyncio.Event()
+    def __post_init__(self) -> None:
+        self._first_success = asyncio.Event()
         self._failing: set[Call] = set()
-        self._fewest_failing = min(_FEWEST_FAILING, concurrency)
+        self._fewest_failing = min(_FEWEST_FAILING, self.concurrency)
         self._probes: list[Call] = []
         self._random = random.Random(0)
         self._check: asyncio.Task[_Finding] | None = None
         self._is_paused = self._has_advanced = self._skips_checks = False
         self._num_running = self._num_successes = self._num_recoveries = 0
-        together, few, alone = (asyncio.Semaphore(size) for size in (concurrency, 16, 1))
+        together, few, alone = (asyncio.Semaphore(size) for size in (self.concurrency, 16, 1))
         self._places = (together, together, few, alone, alone)
         """Concurrency limits, indexed by the number of outages that a call has met."""
 
     @property
     def has_worked(self) -> bool:
         """Whether the service is known to have worked for this run, perhaps before a restart."""
-        return self._outage is not None and self._outage.has_worked
+        return self.outage is not None and self.outage.has_worked
 
     async def call[T](self, call: Callable[[], Awaitable[T]], *, retries: int, failure: CallError | None = None) -> T:
         """The result of a call, which is repeated for as long as the service is down.
@@ -95,19 +90,19 @@ class Service:
                 except CallError as error:
                     failure = error
                 assert failure is not None
-                can_tell = bool(self._probes) if self._outage is not None else not self._is_remote
-                if not self._probes and self._outage is not None:
+                can_tell = bool(self._probes) if self.outage is not None else not self.is_remote
+                if not self._probes and self.outage is not None:
                     self._failing.add(call)
                 finding = "recovered" if self._num_recoveries > before else await self._examine(failure)
             num_outages += finding == "recovered"
             num_failures += finding == "no_outage"
             may_pass = failure.is_timeout or failure.transient is not None
-            most_failures = max(retries if may_pass else 0, int(self._confirms_failures))
+            most_failures = max(retries if may_pass else 0, int(self.confirms_failures))
             if num_failures > most_failures or num_outages > _MOST_OUTAGES:
                 failure.is_isolated = can_tell and finding == "no_outage"
                 self._failing.discard(call)
                 raise failure
-            if finding == "no_outage" and self._confirms_failures and not can_tell:
+            if finding == "no_outage" and self.confirms_failures and not can_tell:
                 with suppress(TimeoutError):  # the failure then stays unconfirmed
                     await asyncio.wait_for(self._first_success.wait(), _FIRST_SUCCESS_SECONDS)
                 self._first_success.set()  # if all calls fail, only the first ones wait
@@ -122,21 +117,21 @@ class Service:
 
     def worked(self, call: Call) -> None:
         """Note a success. The call may be kept as a probe."""
-        if self._outage is None:
+        if self.outage is None:
             return
         self._has_advanced, self._skips_checks = True, False
         self._num_successes += 1
         self._failing.clear()
-        if len(self._probes) < self._num_probes:
+        if len(self._probes) < self.num_probes:
             self._probes.append(call)
-        elif (place := self._random.randrange(self._num_successes)) < self._num_probes:
+        elif (place := self._random.randrange(self._num_successes)) < self.num_probes:
             self._probes[place] = call
         if self._num_successes == 1:
-            self._on_first_success()
+            self.on_first_success()
             self._first_success.set()
         if not self._is_paused:
-            self._outage.worked()
-        self._outage.has_worked = True
+            self.outage.worked()
+        self.outage.has_worked = True
 
     async def close(self) -> None:
         """End the probes."""
@@ -155,14 +150,14 @@ class Service:
 
     async def _examine(self, failure: CallError) -> _Finding:
         """Find out whether a failure is due to an outage. Calls that fail together share one check."""
-        if self._outage is None or self._skips_checks:
+        if self.outage is None or self._skips_checks:
             return "no_outage"
-        may_be_outage = self._outage.has_worked and (failure.is_timeout or self._is_remote)
+        may_be_outage = self.outage.has_worked and (failure.is_timeout or self.is_remote)
         if not (self._probes or may_be_outage or failure.transient is not None):
             return "no_outage"
         for is_fresh in (False, True):  # a probe that was sent before the failure does not show that the service works
             if self._check is None or self._check.done():
-                self._check, is_fresh = asyncio.create_task(self._run_check(self._outage, failure)), True
+                self._check, is_fresh = asyncio.create_task(self._run_check(self.outage, failure)), True
             if (finding := await asyncio.shield(self._check)) != "no_outage" or is_fresh:
                 break
         return finding
@@ -196,7 +191,7 @@ class Service:
         probes = list(self._probes)
         errors = await asyncio.gather(*map(_error_of, probes))
         failing = [probe for probe, error in zip(probes, errors, strict=True) if error]
-        is_down = len(failing) > (len(probes) / 2 if self._needs_majority else 0)
+        is_down = len(failing) > (len(probes) / 2 if self.needs_majority else 0)
         error = next(filter(None, errors)) if is_down else None
         in_turn = itertools.cycle(failing)
         while error is not None:

@@ -8,6 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from job_cases import ROOT
+from judging import python_reward
 from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
 
 from gvm_api.load import load_job
@@ -15,7 +16,6 @@ from gvm_api.spec import DatasetSpec, RewardSpec
 from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.rewards import Verifier, score_lines
 from gvm_tasks.rewards.context import Context, Response
-from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.services import Services
 
@@ -107,13 +107,13 @@ def test_a_timeout_leaves_the_whole_group_unjudged():
 @pytest.mark.parametrize("question", ["Q", [{"role": "user", "content": "Q"}]])
 def test_each_response_has_a_conversation_of_its_own(question):
     group = [Response(text, "", Context(question=question)) for text in ("a", "bb")]
-    reward = PythonReward("comparing:appends", takes_groups=True)
+    reward = python_reward("comparing:appends", scope="group")
     assert [score.value for score in reward.run(reward.score_group(group))] == [2, 3]
 
 
 def test_a_function_of_one_response_is_refused():
     with pytest.raises(ValueError, match=r"scope group passes lists.*write def single\(completions"):
-        PythonReward("comparing:single", takes_groups=True)
+        python_reward("comparing:single", scope="group")
 
 
 def test_consecutive_lines_with_the_same_prompt_are_a_group(mixed):

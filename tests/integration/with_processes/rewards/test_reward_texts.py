@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from judging import part_of
+from judging import part_of, python_reward
 from scripted_episodes import tokenizer_with
 
 from gvm_api.errors import SpecError
@@ -17,7 +17,6 @@ from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.rewards import Verifier, score_lines
 from gvm_tasks.rewards.context import Context
-from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.worker import _call_built_in, build_reward
 
@@ -78,7 +77,7 @@ def test_a_stop_text_counts_only_where_the_answer_needs_it(fields, written, stop
 def test_thoughts_that_a_prefill_has_opened_are_no_answer(prefill, written, reward):
     text, frame = read(written, prefill=prefill)
     assert (text, built_in({"type": "exact"}, "7", text, frame)) == (written, reward)
-    assert PythonReward("operator:eq", include_thinking=False)(text, "7", Context(frame=frame)) == reward
+    assert python_reward("operator:eq", include_thinking=False)(text, "7", Context(frame=frame)) == reward
 
 
 def test_score_reads_stop_texts_and_prefills_like_a_run():

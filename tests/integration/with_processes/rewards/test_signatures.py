@@ -7,13 +7,12 @@ from fractions import Fraction
 from types import SimpleNamespace
 
 import pytest
-from judging import submit
+from judging import python_reward, submit
 from tests.support.judging import part_of
 
 from gvm_api.spec import RewardSpec
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.context import Context, Ending
-from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.score import Score
 from gvm_tasks.rewards.snapshot import Restored, snapshot_of
 from gvm_tasks.rewards.worker import load
@@ -182,13 +181,16 @@ def test_anything_but_a_list_with_one_number_is_refused(value):
 )
 def test_arguments_that_do_not_fit_are_refused(function, arguments, words):
     with pytest.raises(ValueError, match=rf"^reward\.parts\[1\]\.function: .*{words}"):
-        PythonReward(f"brought:{function}", True, arguments, "reward.parts[1]")
+        python_reward(f"brought:{function}", "reward.parts[1]", include_thinking=True, arguments=arguments or {})
 
 
 @pytest.mark.parametrize("function", ["with_defaults", "with_options", "optional", "lenient"])
 @pytest.mark.parametrize(("arguments", "reward"), [({"max_len": 50}, 50), ({}, 100)])
 def test_a_function_with_only_defaults_is_a_factory_if_it_returns_a_function(function, arguments, reward):
-    assert PythonReward(f"brought:{function}", True, arguments)("7", "7") in (reward, Score(reward))
+    assert python_reward(f"brought:{function}", include_thinking=True, arguments=arguments or {})("7", "7") in (
+        reward,
+        Score(reward),
+    )
 
 
 @pytest.fixture
@@ -199,7 +201,7 @@ def received(tmp_path):
         (tmp_path / "shaped.py").write_text(
             f"def f({parameters}):\n    seen.update(locals())\n    return [1]\nseen = {{}}"
         )
-        PythonReward("shaped:f", signature=signature)("R", "72", Context(question="P", row=VERL.row))
+        python_reward("shaped:f", signature=signature)("R", "72", Context(question="P", row=VERL.row))
         return list(sys.modules["shaped"].seen.values())
 
     yield call

@@ -7,9 +7,9 @@ from unittest.mock import patch
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from judging import python_reward
 
 from gvm_tasks.rewards.context import Context
-from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.workers.text import CallError
 
 NAMES = ["tolerance", "numbers", "tests", "level", "unit"]
@@ -29,7 +29,7 @@ def result(source, row, answer_column="answer", **settings):
     module = ModuleType("named")
     exec(source, vars(module))
     with patch.dict(sys.modules, named=module):
-        reward = PythonReward("named:f", **settings)
+        reward = python_reward("named:f", **settings)
     return reward("R", "7", Context(question="P", row=row, answer_column=answer_column))
 
 

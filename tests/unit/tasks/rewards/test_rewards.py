@@ -7,12 +7,12 @@ from typing import Any
 from zipfile import ZipFile
 
 import pytest
+from judging import python_reward
 
 from gvm_api.spec import RewardSpec
 from gvm_tasks.rewards.context import Context
 from gvm_tasks.rewards.exact import ExactReward
 from gvm_tasks.rewards.pattern import AnswerPattern
-from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.regex import RegexReward
 from gvm_tasks.rewards.score import as_score
 from gvm_tasks.rewards.thinking import TAGS
@@ -218,7 +218,7 @@ def test_the_function_of_the_tutorial(completion: str, answer: str, is_accepted:
 
 
 def test_python_calls_the_function_with_completion_and_answer() -> None:
-    assert PythonReward("operator:contains")("the answer is 42", "42") is True
+    assert python_reward("operator:contains")("the answer is 42", "42") is True
 
 
 @pytest.mark.parametrize(
@@ -258,7 +258,7 @@ def test_an_edited_function_has_another_checksum(tmp_path: Path, monkeypatch: py
     for threshold in ("1", "22"):
         (tmp_path / "edited_reward.py").write_text(f"def f(completion, _):\n    return len(completion) > {threshold}\n")
         monkeypatch.delitem(sys.modules, "edited_reward", raising=False)
-        checksums.add(PythonReward("edited_reward:f").checksum())
+        checksums.add(python_reward("edited_reward:f").checksum())
     assert len(checksums) == 2
 
 
@@ -270,17 +270,17 @@ def test_an_edited_helper_gives_the_function_another_checksum(tmp_path: Path, mo
         "from numbers_of_mine import LIMIT\ndef f(text, _): return LIMIT\n"
     )
     (tmp_path / "numbers_of_mine.py").write_text("LIMIT = 1\n")
-    first = PythonReward("edited_package:f").checksum()
-    assert first == PythonReward("edited_package:f").checksum()
+    first = python_reward("edited_package:f").checksum()
+    assert first == python_reward("edited_package:f").checksum()
     for file in ("edited_package/last.py", "numbers_of_mine.py"):
         with (tmp_path / file).open("a") as text:
             text.write("# Edited.\n")
-        assert PythonReward("edited_package:f").checksum() != first
-        first = PythonReward("edited_package:f").checksum()
+        assert python_reward("edited_package:f").checksum() != first
+        first = python_reward("edited_package:f").checksum()
 
 
 def test_a_worker_reads_no_files_for_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
-    reward = PythonReward("fnmatch:fnmatch")
+    reward = python_reward("fnmatch:fnmatch")
     with monkeypatch.context() as patched:
         patched.delattr(Path, "open")
         assert reward("12", "1?")
@@ -290,7 +290,7 @@ def test_a_function_can_come_from_an_archive(tmp_path: Path, monkeypatch: pytest
     with ZipFile(tmp_path / "own.zip", "w") as archive:
         archive.writestr("archived_reward.py", "def f(completion, _):\n    return len(completion)\n")
     monkeypatch.syspath_prepend(tmp_path / "own.zip")
-    assert PythonReward("archived_reward:f")("abc", "") == 3
+    assert python_reward("archived_reward:f")("abc", "") == 3
 
 
 def test_a_module_that_fails_while_it_is_imported_is_a_bad_function(
@@ -299,7 +299,7 @@ def test_a_module_that_fails_while_it_is_imported_is_a_bad_function(
     (tmp_path / "reward_that_raises.py").write_text("1 / 0\n")
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ValueError, match=r"reward\.function.*reward_that_raises.*ZeroDivisionError"):
-        PythonReward("reward_that_raises:f")
+        python_reward("reward_that_raises:f")
 
 
 def test_a_pattern_for_the_hashes_of_gsm8k_skips_numbered_headings() -> None:
