@@ -73,6 +73,9 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
     def _fetch(self, shards: Sequence[Shard]) -> list[Path]:
         """A local, verified file for each shard. Raises WeightsRejectedError."""
 
+    def _release(self) -> None:
+        """Delete what `_fetch` created."""
+
     def start_weight_update(self) -> None:
         """Discard an earlier unfinished update. Only the load stage changes the model."""
         self._forget()
@@ -155,6 +158,7 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
 
     def _forget(self) -> None:
         self._shards, self._paths = [], []
+        self._release()
 
 
 class HttpWeightEngine(StagedEngine):
@@ -177,8 +181,7 @@ class HttpWeightEngine(StagedEngine):
         self._spool = Spool()
         return self._source.fetch(shards, Path(self._spool.name))
 
-    def _forget(self) -> None:
-        super()._forget()
+    def _release(self) -> None:
         if self._spool is not None:
             stop_sharing(Path(self._spool.name).iterdir())
             self._spool.cleanup()
