@@ -225,9 +225,9 @@ def oversized_gradients(folder: Path, gang: Gang) -> list[bool]:
 
 
 def planted_fault(folder: Path, gang: Gang) -> str:
-    """The error if a module is left on the CPU."""
+    """The error if the maps of the sketches are left on the CPU."""
     job = spec(folder, "zero2")
-    with mock.patch.object(HeadSketch, "to", lambda self, _: self):
+    with mock.patch("gvm_trainer.engine.engine.HeadSketch", lambda **given: HeadSketch(**given | {"device": "cpu"})):
         engine = build_engine(job, gang)
     try:
         engine.update(samples(job))

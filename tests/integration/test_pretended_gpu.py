@@ -130,7 +130,7 @@ def test_reducing_once_per_update_gives_the_same_updates_and_leaves_the_gpu(quic
     assert after < 0.1 * before
 
 
-def test_a_module_that_is_left_on_the_cpu_is_caught(quick: dict) -> None:
+def test_tensors_that_are_left_on_the_cpu_are_caught(quick: dict) -> None:
     assert "Expected all tensors to be on the same device" in quick["fault"]
 
 
