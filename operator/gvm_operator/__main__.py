@@ -13,7 +13,7 @@ from prometheus_client import start_http_server
 from gvm_operator.children.tokens import read_key
 from gvm_operator.clients import cluster
 from gvm_operator.clients.connection import Connection
-from gvm_operator.clients.plugin import PluginError
+from gvm_operator.clients.login import PluginError
 from gvm_operator.clients.progress import ProgressReader
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.own_namespace import Credentials

@@ -17,13 +17,13 @@ from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError, Listing
+from gvm_operator.decision.actions import ReconcileResult
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import CLAIM, Observed, is_active, is_finished, read_status, stamp
 from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import references, with_referenced
-from gvm_operator.decision.result import ReconcileResult
 from gvm_operator.runtime.cache import Cache
-from gvm_operator.runtime.reconciliation import carry_out
+from gvm_operator.runtime.execution import carry_out
 
 Manifest = dict[str, Any]
 START = datetime(2026, 3, 2, 12, 0, tzinfo=UTC)

@@ -1,4 +1,4 @@
-"""Merges a user's pod template over the generated one like `kubectl patch`: by key, and by name in lists."""
+"""Reads and changes nested Kubernetes objects, and merges a user's pod template like `kubectl patch`. Pure."""
 
 from pathlib import PurePosixPath
 from typing import Any
@@ -41,3 +41,16 @@ def _is_named(value: Any) -> bool:
 def item_key(item: dict[str, Any]) -> Any:
     """What identifies an item in a list: its name, or the path of a mount, because a volume can have several."""
     return PurePosixPath(str(item["mountPath"])) if "mountPath" in item else item["name"]
+
+
+def overlaid(base: object, top: dict[str, Any]) -> dict[str, Any]:
+    """Like `merge`, but lists are replaced too."""
+    base = base if isinstance(base, dict) else {}
+    return base | {key: overlaid(base.get(key), new) if isinstance(new, dict) else new for key, new in top.items()}
+
+
+def nested(value: object, *path: str) -> Any:
+    """The value below these keys. None if one is missing, or if a user has written something other than an object."""
+    for key in path:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value

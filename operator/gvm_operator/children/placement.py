@@ -13,6 +13,7 @@ from gvm_api.job_models import JobModel
 from gvm_api.spec import GVMTrainingJob, LearnerSpec, PodSpec, RolloutSpec
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
+from gvm_operator.children.merge import nested, overlaid
 
 AccessModes = Mapping[str, Sequence[str]]
 """The access modes of existing claims, by name."""
@@ -25,15 +26,13 @@ _HOST = "kubernetes.io/hostname"
 
 def run_volume(job: GVMTrainingJob) -> Manifest:
     """The source of the volume with the run directory."""
-    storage = job.spec.storage
-    claim = storage.existing_claim or names.run_claim(job.metadata.name)
-    return dict(storage.volume) or {"persistentVolumeClaim": {"claimName": claim}}
+    claim = job.spec.storage.existing_claim or names.run_claim(job.metadata.name)
+    return dict(job.spec.storage.volume) or {"persistentVolumeClaim": {"claimName": claim}}
 
 
 def claim_in(volume: object) -> str:
     """The name of a volume's claim. Empty for any other kind of volume."""
-    source = volume.get("persistentVolumeClaim") if isinstance(volume, Mapping) else None
-    return str(source.get("claimName") or "") if isinstance(source, Mapping) else ""
+    return str(nested(volume, "persistentVolumeClaim", "claimName") or "")
 
 
 def servers_read_run(job: GVMTrainingJob) -> bool:
@@ -162,9 +161,8 @@ def may_require_servers(spec: Manifest) -> bool:
 
 
 def _selected_roles(term: Manifest) -> Sequence[object]:
-    match term:
-        case {"labelSelector": {"matchLabels": dict(labels)}} if ROLE_LABEL in labels:
-            return [labels[ROLE_LABEL]]
+    if (role := nested(term, "labelSelector", "matchLabels", ROLE_LABEL)) is not None:
+        return [role]
     for expression in _objects_at(term, "labelSelector", "matchExpressions"):
         match expression:
             case {"key": key, "operator": "In", "values": [*roles]} if key == ROLE_LABEL:
@@ -178,9 +176,8 @@ def _required_terms(spec: Manifest, kind: str) -> list[Manifest]:
 
 def _objects_at(value: object, *path: str) -> list[Manifest]:
     """The objects of a nested list. What a user has written in another shape is left for the API server to refuse."""
-    for key in path:
-        value = value.get(key) if isinstance(value, dict) else None
-    return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list | tuple) else []
+    entries = nested(value, *path)
+    return [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list | tuple) else []
 
 
 def other_nodes_than(nodes: Sequence[str]) -> list[Manifest]:
@@ -192,12 +189,9 @@ def without_nodes(spec: Manifest, nodes: Sequence[str]) -> Manifest:
     """A pod's spec with a required affinity that rules out these nodes, in each of the user's alternatives."""
     if not nodes:
         return spec
-    affinity = spec.get("affinity") or {}
-    node_affinity = affinity.get("nodeAffinity") or {}
-    terms = (node_affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms") or [{}]
+    terms = nested(spec, "affinity", "nodeAffinity", _REQUIRED, "nodeSelectorTerms") or [{}]
     terms = [{**term, "matchFields": [*(term.get("matchFields") or ()), *other_nodes_than(nodes)]} for term in terms]
-    node_affinity = {**node_affinity, _REQUIRED: {"nodeSelectorTerms": terms}}
-    return {**spec, "affinity": {**affinity, "nodeAffinity": node_affinity}}
+    return overlaid(spec, {"affinity": {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": terms}}}})
 
 
 def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN) -> Iterator[SpecProblem]:

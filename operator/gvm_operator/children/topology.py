@@ -16,6 +16,7 @@ from gvm_api.base import Manifest
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.load import one_line
 from gvm_operator.children.labels import ROLE_LABEL
+from gvm_operator.children.merge import overlaid
 from gvm_operator.children.placement import depends_on_other_pods, is_beside_learner
 
 PREFIX = "kueue.x-k8s.io/podset-"
@@ -54,11 +55,8 @@ def pinned_roles(pod_sets: Sequence[Manifest]) -> frozenset[str]:
 
 def with_requests(pod_sets: Sequence[Manifest]) -> list[Manifest]:
     """The pod sets with their `topologyRequest`. Raises like `requests`."""
-    by_role = requests(pod_sets)
-    return [
-        {**pod_set, "topologyRequest": by_role[pod_set["name"]]} if pod_set["name"] in by_role else pod_set
-        for pod_set in pod_sets
-    ]
+    additions = {role: {"topologyRequest": request} for role, request in requests(pod_sets).items()}
+    return [pod_set | additions.get(pod_set["name"], {}) for pod_set in pod_sets]
 
 
 def requests(pod_sets: Sequence[Manifest]) -> dict[str, Manifest]:
@@ -104,17 +102,15 @@ def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[SpecProblem]
 
 def gated(template: Manifest, workload_name: str) -> Manifest:
     """The template of pods with a `topologyAssignment`. Kueue gives each pod its node, and then removes the gate."""
-    metadata, spec = template["metadata"], template["spec"]
-    annotations = {**metadata["annotations"], "kueue.x-k8s.io/workload": workload_name}
-    if not any(PREFIX + mode in annotations for mode in _MODES):  # without one, Kueue ignores the pod
+    annotations = {"kueue.x-k8s.io/workload": workload_name}
+    if settings_of(template).keys().isdisjoint(_MODES):  # without one, Kueue ignores the pod
         annotations[PREFIX + _UNCONSTRAINED] = "true"
-    labels = {**metadata["labels"], "kueue.x-k8s.io/podset": metadata["labels"][ROLE_LABEL]}
+    labels = {"kueue.x-k8s.io/podset": template["metadata"]["labels"][ROLE_LABEL]}
     gate = {"name": "kueue.x-k8s.io/topology"}
-    gates = [*(other for other in spec.get("schedulingGates") or () if other != gate), gate]
-    return {
-        "metadata": {**metadata, "annotations": annotations, "labels": labels},
-        "spec": {**spec, "schedulingGates": gates},
+    spec = {
+        "schedulingGates": [*(each for each in template["spec"].get("schedulingGates") or () if each != gate), gate]
     }
+    return overlaid(template, {"metadata": {"annotations": annotations, "labels": labels}, "spec": spec})
 
 
 def _annotations(template: Manifest) -> Manifest:

@@ -11,6 +11,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import topology
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, checksum, job_object
 from gvm_operator.children.manifests import WORKLOADS
+from gvm_operator.children.merge import overlaid
 from gvm_operator.children.placement import is_beside_learner, without_nodes
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL
 
@@ -68,16 +69,14 @@ def with_placement(
 
     pods = template["spec"]
     tolerations = [toleration for source in (pods, *additions) for toleration in source.get("tolerations") or ()]
-    pod_metadata = {key: merge_maps(template["metadata"], key) for key in ("labels", "annotations")}
-    spec = {**pods, "nodeSelector": merge_maps(pods, "nodeSelector"), "tolerations": tolerations}
-    placed = {"metadata": {**template["metadata"], **pod_metadata}, "spec": spec}
+    metadata = {key: merge_maps(template["metadata"], key) for key in ("labels", "annotations")}
+    placement = {"nodeSelector": merge_maps(pods, "nodeSelector"), "tolerations": tolerations}
+    spec: Manifest = {"template": overlaid(template, {"metadata": metadata, "spec": placement})}
     if role in pinned_roles and assignments[role].get("topologyAssignment"):
-        placed = topology.gated(placed, names.workload(child["metadata"]["labels"][JOB_LABEL]))
-    changed = {**child["spec"], "template": placed}
-    if child["kind"] == "Deployment":
-        changed["replicas"] = min(changed["replicas"], assignments[role].get("count", changed["replicas"]))
-    child_metadata = {**child["metadata"], "labels": {**child["metadata"]["labels"], **ADMITTED}}
-    return {**child, "metadata": child_metadata, "spec": changed}
+        spec["template"] = topology.gated(spec["template"], names.workload(child["metadata"]["labels"][JOB_LABEL]))
+    if child["kind"] == "Deployment" and "count" in assignments[role]:
+        spec["replicas"] = min(child["spec"]["replicas"], assignments[role]["count"])
+    return overlaid(child, {"metadata": {"labels": ADMITTED}, "spec": spec})
 
 
 def has_pods(child: Manifest) -> bool:

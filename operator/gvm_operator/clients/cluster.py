@@ -19,7 +19,7 @@ from gvm_api.spec import API_VERSION, KIND
 from gvm_operator.children.labels import JOB_LABEL
 from gvm_operator.clients.connection import Connection
 from gvm_operator.clients.kubeconfig import current_context, service_account
-from gvm_operator.clients.plugin import PluginError
+from gvm_operator.clients.login import PluginError
 
 logger = logging.getLogger(__name__)
 
@@ -59,6 +59,7 @@ CHILD_KINDS = (
 
 _CONNECT_SECONDS, _READ_SECONDS = 5.0, 30.0
 _PAGE = 500
+_METHODS = {"get": "GET", "list": "GET", "create": "POST", "patch": "PATCH", "delete": "DELETE"}
 _RETRIES = urllib3.Retry(
     total=4,
     connect=4,
@@ -160,27 +161,19 @@ class Cluster:
 
     def _list(self, kind: str, namespace: str, labels: str) -> Listing:
         terms = ",".join(filter(None, ("" if kind == KIND else JOB_LABEL, labels)))
-        selector = {"labelSelector": terms} if terms else {}
-        items: list[Manifest] = []
-        token, version = "", 0
-        while True:
-            query: dict[str, Any] = {"limit": _PAGE, **selector, **({"continue": token} if token else {})}
-            page = self._request("GET", "list", kind, _path(kind, namespace), query=query)
-            page_items: list[Manifest] = page.get("items") or []
-            items += [{**item, "kind": kind, "apiVersion": page["apiVersion"]} for item in page_items]
-            # The version of the first page, because the watch reports everything that changed since.
-            version = version or int(page["metadata"]["resourceVersion"])
-            token = page["metadata"].get("continue") or ""
-            if not token:
-                return Listing(items=items, resource_version=version)
+        query: dict[str, Any] = {"limit": _PAGE, **({"labelSelector": terms} if terms else {})}
+        first = page = self._request("list", kind, _path(kind, namespace), query=query)
+        items = list(page.get("items") or ())
+        while token := page["metadata"].get("continue"):
+            page = self._request("list", kind, _path(kind, namespace), query=query | {"continue": token})
+            items += page.get("items") or ()
+        items = [{**item, "kind": kind, "apiVersion": first["apiVersion"]} for item in items]
+        # The version of the first page, because the watch reports everything that changed since.
+        return Listing(items=items, resource_version=int(first["metadata"]["resourceVersion"]))
 
     def get(self, kind: str, namespace: str, name: str) -> Manifest:
-        """One object. `namespace` is empty for cluster-wide objects.
-
-        Raises:
-            ClusterError: code 404 if the object does not exist.
-        """
-        return self._request("GET", "get", kind, _path(kind, namespace, name))
+        """One object, or a ClusterError with code 404. `namespace` is empty for cluster-wide objects."""
+        return self._request("get", kind, _path(kind, namespace, name))
 
     def find(self, kind: str, namespace: str, name: str) -> Manifest | None:
         """Like `get`, but None if the object does not exist."""
@@ -227,7 +220,7 @@ class Cluster:
         """Events about an object, in no particular order."""
         metadata = manifest["metadata"]
         query = {"fieldSelector": f"involvedObject.uid={metadata['uid']}"}  # not earlier objects with this name
-        page = self._request("GET", "list", "Event", _path("Event", metadata["namespace"]), query=query)
+        page = self._request("list", "Event", _path("Event", metadata["namespace"]), query=query)
         return tuple(page.get("items") or ())
 
     def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
@@ -240,14 +233,14 @@ class Cluster:
         query = {"fieldValidation": "Strict"} if kind == KIND else {}
         if dry_run:
             query["dryRun"] = "All"
-        return self._request("POST", "create", kind, _path(kind, namespace), query=query, body=manifest)
+        return self._request("create", kind, _path(kind, namespace), query=query, body=manifest)
 
     def patch(self, kind: str, namespace: str, name: str, change: Manifest, *, subresource: str = "") -> Manifest:
         """Apply a JSON merge patch to an object, or to its `subresource` such as status."""
         resource, path = kind, _path(kind, namespace, name)
         if subresource:
             resource, path = f"{kind}/{subresource}", f"{path}/{subresource}"
-        return self._request("PATCH", "patch", resource, path, body=change)
+        return self._request("patch", resource, path, body=change)
 
     def patch_status(self, job: Manifest, status: Manifest) -> Manifest:
         """Write a job's status, unless the job has changed since it was read.
@@ -268,7 +261,7 @@ class Cluster:
         if uid:
             body["preconditions"] = {"uid": uid}
         try:
-            self._request("DELETE", "delete", kind, _path(kind, namespace, name), body=body)
+            self._request("delete", kind, _path(kind, namespace, name), body=body)
         except ClusterError as error:
             if error.code not in (404, 409):
                 raise
@@ -286,19 +279,12 @@ class Cluster:
             self.patch("Event", namespace, name, change)
 
     def _request(
-        self,
-        method: str,
-        verb: str,
-        resource: str,
-        path: str,
-        *,
-        query: dict[str, Any] | None = None,
-        body: Manifest | None = None,
+        self, verb: str, resource: str, path: str, *, query: dict[str, Any] | None = None, body: Manifest | None = None
     ) -> Manifest:
         code = 0
         try:
             with _reaching(f"{verb} {resource}"):
-                response = self._send(method, path, query or {}, body)
+                response = self._send(_METHODS[verb], path, query or {}, body)
                 code, content = response.status, response.read()
         finally:
             self._on_request(verb, resource, code)

@@ -10,8 +10,7 @@ from kubernetes import client
 from kubernetes.client.rest import RESTClientObject, RESTResponse
 
 from gvm_operator.clients.kubeconfig import Context, as_invalid
-from gvm_operator.clients.login import Login, log_in
-from gvm_operator.clients.plugin import PluginError
+from gvm_operator.clients.login import Login, PluginError, log_in
 
 logger = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import unknown_keys
-from gvm_operator.decision import claim_record, dropped_keys, kept_claim, migrations
+from gvm_operator.decision import dropped_keys, kept_claim, migrations
 from gvm_operator.decision.observed import CLAIM, Manifest, Observed
 
 VALID = "the spec is valid"
@@ -83,7 +83,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
     elif wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
-    job = resolution.resolve(wanted, started or claim_record.recorded_job(observed, wanted))
+    job = resolution.resolve(wanted, started or kept_claim.recorded_job(observed, wanted))
     # A claim is only deleted with a job that says so itself.
     if (retention := wanted.spec.storage.claim_retention_policy) != job.spec.storage.claim_retention_policy:
         job = with_value(job, "spec.storage.claimRetentionPolicy", retention)

@@ -4,6 +4,7 @@ from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.labels import UID_LABEL
 from gvm_operator.children.manifests import WORKLOADS
+from gvm_operator.children.merge import overlaid
 from gvm_operator.decision.actions import Action, Adopt, deletions
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, is_leaving, role_of
 
@@ -24,13 +25,10 @@ def with_owner(manifest: Manifest, job: Manifest, spec: GVMTrainingJob) -> Manif
     """The manifest with the job as its owner, so that both are deleted together."""
     if manifest["kind"] == "PersistentVolumeClaim" and spec.spec.storage.claim_retention_policy == "Retain":
         return manifest
-    owned = {**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [owner_reference(job)]}}
-    if manifest["kind"] not in WORKLOADS:
-        return owned
-    template = manifest["spec"]["template"]
-    labels = {**template["metadata"]["labels"], UID_LABEL: job["metadata"]["uid"]}
-    template = {**template, "metadata": {**template["metadata"], "labels": labels}}
-    return {**owned, "spec": {**manifest["spec"], "template": template}}
+    owned: Manifest = {"metadata": {"ownerReferences": [owner_reference(job)]}}
+    if manifest["kind"] in WORKLOADS:
+        owned["spec"] = {"template": {"metadata": {"labels": {UID_LABEL: job["metadata"]["uid"]}}}}
+    return overlaid(manifest, owned)
 
 
 def adoptions(observed: Observed) -> list[Adopt]:

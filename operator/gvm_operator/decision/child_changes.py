@@ -12,7 +12,7 @@ from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import manifests
 from gvm_operator.children.labels import ATTEMPT_LABEL, IMAGE_ANNOTATION
-from gvm_operator.children.merge import merge
+from gvm_operator.children.merge import nested, overlaid
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.decision import adoption, migrations, nodes
@@ -53,7 +53,8 @@ def _child_actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wante
     elif kind in manifests.WORKLOADS and observed.missing_claims:
         return []
     else:
-        return [Create(manifest=_with_image_noted(adoption.with_owner(wanted, observed.job, job)))]
+        noted = overlaid(wanted, _image_note(wanted)) if kind == "Deployment" else wanted
+        return [Create(manifest=adoption.with_owner(noted, observed.job, job))]
     return [Patch(kind=kind, name=name, change=change)] if change else []
 
 
@@ -79,31 +80,22 @@ def _renewal(child: Manifest, wanted: Manifest, observed: Observed, job: GVMTrai
     if child["kind"] != "Deployment" or not is_restart_due:
         return {}
     change: Manifest = {}
+    written_image = nested(child, "metadata", "annotations", IMAGE_ANNOTATION) or _image(child)
     # An image that the user chose for the learner stays as it is, so those around it do, too.
-    if _written_image(child) != _image(wanted) and job.spec.learner.image is None:
+    if written_image != _image(wanted) and job.spec.learner.image is None:
         template = adoption.with_owner(wanted, observed.job, job)["spec"]["template"]
         strategy = {**wanted["spec"]["strategy"], "rollingUpdate": None}  # `nodes.server_move` may have changed it
-        change = {
-            "metadata": {"annotations": {IMAGE_ANNOTATION: _image(wanted)}},
-            "spec": {"replicas": wanted["spec"]["replicas"], "strategy": strategy, "template": template},
-        }
+        spec = {"replicas": wanted["spec"]["replicas"], "strategy": strategy, "template": template}
+        change = _image_note(wanted) | {"spec": spec}
     if role_of(child) == names.ALLOCATOR and followers(job, observed.access_modes) == (names.ALLOCATOR,):
         # On its node the learner's GPUs may be taken by now. The new pod follows the learner to another one.
         move = {"spec": {"template": {"metadata": {"annotations": {ATTEMPT_LABEL: str(learner.attempt)}}}}}
-        change = merge(change, move)
+        change = overlaid(change, move)
     return change
 
 
-def _with_image_noted(manifest: Manifest) -> Manifest:
-    if manifest["kind"] != "Deployment":
-        return manifest
-    noted: Manifest = merge(manifest, {"metadata": {"annotations": {IMAGE_ANNOTATION: _image(manifest)}}})
-    return noted
-
-
-def _written_image(deployment: Manifest) -> str:
-    """The image that the operator gave a Deployment. Without a note of that, the one that it has."""
-    return str((deployment["metadata"].get("annotations") or {}).get(IMAGE_ANNOTATION) or _image(deployment))
+def _image_note(deployment: Manifest) -> Manifest:
+    return {"metadata": {"annotations": {IMAGE_ANNOTATION: _image(deployment)}}}
 
 
 def _image(deployment: Manifest) -> str:
@@ -117,6 +109,6 @@ def _change(child: Manifest, wanted: Manifest) -> Manifest:
     if child["kind"] == "ConfigMap":
         # A file stays as it is while it means the same, because running pods may not understand another form.
         file = wanted["data"][JOB_FILE_NAME]
-        is_same = (child.get("data") or {}).get(JOB_FILE_NAME) == file or job_in(child) == job_in(wanted)
+        is_same = nested(child, "data", JOB_FILE_NAME) == file or job_in(child) == job_in(wanted)
         return {} if is_same else {"data": {JOB_FILE_NAME: file}}
     return {}

@@ -17,7 +17,7 @@ from gvm_operator.decision.observed import Manifest, Observed, is_leaving
 
 def in_effect(observed: Observed, current: JobDefaults, *, are_valid: bool) -> JobDefaults:
     """The operator's `current` defaults, or the recorded ones if these are invalid, or the job runs or has ended."""
-    if are_valid and _is_open_to_changes(observed):
+    if are_valid and not (observed.pod_controllers or observed.status.phase in TERMINAL or is_leaving(observed.job)):
         return current
     try:
         return recorded_in(_record(observed))
@@ -44,10 +44,6 @@ def record_actions(observed: Observed, job: GVMTrainingJob, defaults: JobDefault
         return []
     wanted["metadata"]["ownerReferences"] = [owner_reference(observed.job)]
     return [Create(manifest=wanted)]
-
-
-def _is_open_to_changes(observed: Observed) -> bool:
-    return not (observed.pod_controllers or observed.status.phase in TERMINAL or is_leaving(observed.job))
 
 
 def _record(observed: Observed) -> Manifest | None:

@@ -1,17 +1,40 @@
-"""What a job gets from a claim that exists, whatever its `storage` asks for. Pure."""
+"""What a job gets from a claim that exists: the claim's own settings, and a note of its run's. Pure.
 
+The note is for a job that is created again, because the run's own record is on the volume, which only its pods can
+read. It has no prompts, arguments or keys.
+"""
+
+import json
 from collections.abc import Iterator, Sequence
+from typing import Any
 
-from gvm_api import names
+from pydantic.alias_generators import to_snake
+
+from gvm_api import limits, names
 from gvm_api.errors import SpecProblem
+from gvm_api.job_file import resolution
+from gvm_api.job_file.lost_settings import OF_THE_OPERATOR
+from gvm_api.load import validate_job
+from gvm_api.paths import with_default
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import placement
-from gvm_operator.decision.observed import Manifest, Observed, is_leaving
+from gvm_operator.children.labels import SETTINGS_ANNOTATION
+from gvm_operator.children.merge import overlaid
+from gvm_operator.decision.actions import Action, Patch
+from gvm_operator.decision.observed import CLAIM, Manifest, Observed, is_leaving
+
+NOTED = (
+    *resolution.OF_THE_PODS,
+    *resolution.OF_THE_REQUESTS,
+    *("algorithm.seed", "evaluation.datasets", "storage.size"),
+    *OF_THE_OPERATOR,
+)
+"""The fields on which a job's objects depend, unless leaving them out removes them."""
 
 
 def claim_of(observed: Observed, job: GVMTrainingJob) -> Manifest | None:
     """The claim that was created for a job of this name, if it exists and this job uses it."""
-    claim, storage = observed.child("PersistentVolumeClaim", names.run_claim(job.metadata.name)), job.spec.storage
+    claim, storage = observed.child(CLAIM, names.run_claim(job.metadata.name)), job.spec.storage
     return None if claim is None or is_leaving(claim) or storage.existing_claim or storage.volume else claim
 
 
@@ -65,3 +88,46 @@ def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator
 def _are_met(wanted: Sequence[str], modes: Sequence[str]) -> bool:
     same_placement = ("ReadWriteMany" in wanted) == ("ReadWriteMany" in modes)
     return same_placement and {mode.removesuffix("Pod") for mode in wanted} <= set(modes)
+
+
+def note_update(observed: Observed, job: GVMTrainingJob) -> list[Action]:
+    """Note the fields that the job states, once it has trained. Before that, its learner may still refuse them."""
+    claim = claim_of(observed, job)
+    if claim is None or not observed.status.progress.iteration or is_leaving(observed.job):
+        return []
+    stated = job.spec.model_dump(mode="json", include=_noted_attributes(), exclude_unset=True, exclude_none=True)
+    note = json.dumps({name: section for name, section in stated.items() if section}, sort_keys=True)
+    if note == _note_on(claim):
+        return []
+    change = {"metadata": {"annotations": {SETTINGS_ANNOTATION: note}}}
+    return [Patch(kind=CLAIM, name=claim["metadata"]["name"], change=change)]
+
+
+def recorded_job(observed: Observed, job: GVMTrainingJob) -> GVMTrainingJob | None:
+    """The job with the noted values. None if its claim has no note that can be read; the learner then checks them."""
+    if (claim := claim_of(observed, job)) is None:
+        return None
+    manifest = job.model_dump(mode="json", exclude_unset=True, exclude_none=True)
+    try:
+        manifest = overlaid(manifest, {"spec": limits.parse_json(_note_on(claim))})
+        noted = validate_job(manifest, is_recorded=True, skips_unknown=True)
+    except ValueError:  # edited by hand; `note_update` writes it again
+        return None
+    if job.spec.learner.resources.num_gpus:  # the note does not say how many the run had
+        return with_default(noted, "spec.learner.processesPerNode", job.spec.learner.processes_per_node)
+    return noted
+
+
+def _noted_attributes() -> dict[str, Any]:
+    tree: dict[str, Any] = {}
+    for path in NOTED:
+        *sections, name = map(to_snake, path.split("."))
+        part = tree
+        for section in sections:
+            part = part.setdefault(section, {})
+        part[name] = True
+    return tree
+
+
+def _note_on(claim: Manifest) -> str:
+    return str((claim["metadata"].get("annotations") or {}).get(SETTINGS_ANNOTATION, "{}"))

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
+from gvm_operator.children.merge import nested, overlaid
 from gvm_operator.children.placement import AccessModes, followers, other_nodes_than
 from gvm_operator.children.queue_labels import queue_of
 from gvm_operator.children.workload import has_pods
@@ -92,12 +93,8 @@ def removals(observed: Observed, lost_node_seconds: int) -> tuple[list[Action], 
 
 def scaled_to_zero(children: Sequence[Manifest], *roles: str) -> list[Manifest]:
     """The children, with the Deployments of these roles scaled to 0."""
-    return [
-        {**child, "spec": {**child["spec"], "replicas": 0}}
-        if child["kind"] == "Deployment" and role_of(child) in roles
-        else child
-        for child in children
-    ]
+    stopped = [child for child in children if child["kind"] == "Deployment" and role_of(child) in roles]
+    return [overlaid(child, {"spec": {"replicas": 0}}) if child in stopped else child for child in children]
 
 
 def nodes_of_crashing_servers(observed: Observed) -> list[str]:
@@ -196,10 +193,12 @@ def server_move(observed: Observed, child: Manifest, wanted: Manifest) -> Manife
     return {"spec": {"strategy": _ONE_AT_A_TIME, "template": {"spec": {"affinity": affinity}}}}
 
 
+def _preferences(child: Manifest) -> Sequence[Manifest]:
+    return nested(child, "spec", "template", "spec", "affinity", "nodeAffinity", _PREFERRED) or ()
+
+
 def _avoided_nodes(deployment: Manifest) -> set[str]:
-    affinity = deployment["spec"]["template"]["spec"].get("affinity") or {}
-    terms = (affinity.get("nodeAffinity") or {}).get(_PREFERRED) or ()
-    fields = [field for term in terms for field in term["preference"].get("matchFields") or ()]
+    fields = [field for term in _preferences(deployment) for field in term["preference"].get("matchFields") or ()]
     return {node for field in fields if field["operator"] == "NotIn" for node in field["values"]}
 
 
@@ -208,9 +207,5 @@ def _avoidance_term(nodes: Sequence[str], *, weight: int) -> Manifest:
 
 
 def _with_preferences(child: Manifest, terms: Sequence[Manifest]) -> Manifest:
-    template = child["spec"]["template"]
-    affinity = template["spec"].get("affinity") or {}
-    node_affinity = affinity.get("nodeAffinity") or {}
-    node_affinity = {**node_affinity, _PREFERRED: [*(node_affinity.get(_PREFERRED) or ()), *terms]}
-    pods = {**template["spec"], "affinity": {**affinity, "nodeAffinity": node_affinity}}
-    return {**child, "spec": {**child["spec"], "template": {**template, "spec": pods}}}
+    affinity = {"nodeAffinity": {_PREFERRED: [*_preferences(child), *terms]}}
+    return overlaid(child, {"spec": {"template": {"spec": {"affinity": affinity}}}})

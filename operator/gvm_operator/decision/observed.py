@@ -13,6 +13,7 @@ from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children.labels import ATTEMPT_LABEL, ROLE_LABEL, UID_LABEL
+from gvm_operator.children.merge import nested
 
 CLAIM = "PersistentVolumeClaim"
 NODE_LOST = "gvm.rlhflow.dev/NodeLost"
@@ -218,8 +219,7 @@ def role_of(child: Manifest) -> str:
 
 def job_uid_in(child: Manifest) -> str | None:
     """The UID of the job in the pod template of a Deployment or a Job."""
-    template = (child.get("spec") or {}).get("template") or {}
-    uid: str | None = ((template.get("metadata") or {}).get("labels") or {}).get(UID_LABEL)
+    uid: str | None = nested(child, "spec", "template", "metadata", "labels", UID_LABEL)
     return uid
 
 

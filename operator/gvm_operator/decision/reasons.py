@@ -190,7 +190,11 @@ def _pod_trouble(pod: Manifest) -> Trouble | None:
     if phase_of(pod) == "Failed":
         message = _line(name, status.get("message") or "failed")
         return Trouble(reason=status.get("reason") or "Failed", message=message, node=node_of(pod))
-    return scheduling_trouble(pod) if is_active(pod) else None
+    if not (refusal := _scheduler_refusal(pod)):
+        return None
+    reason = refusal.get("reason") or "Unschedulable"
+    message = f"pod {pod['metadata']['name']}: {scheduler_message(pod) or reason}"
+    return Trouble(reason=reason, message=one_line(message, _LAST_ERROR_LIMIT))
 
 
 def _name_and_node(pod: Manifest) -> str:
@@ -207,15 +211,6 @@ def _waiting_trouble(name: str, container: Manifest) -> Trouble | None:
     if reason in ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"):
         message = f'image "{container.get("image", "")}" cannot be pulled: {message}'
     return Trouble(reason=_REASON_ALIASES.get(reason, reason), message=_line(name, message))
-
-
-def scheduling_trouble(pod: Manifest) -> Trouble | None:
-    """Why the scheduler has found no node for a pod."""
-    if not (refusal := _scheduler_refusal(pod)):
-        return None
-    reason = refusal.get("reason") or "Unschedulable"
-    message = f"pod {pod['metadata']['name']}: {scheduler_message(pod) or reason}"
-    return Trouble(reason=reason, message=one_line(message, _LAST_ERROR_LIMIT))
 
 
 def scheduler_message(pod: Manifest) -> str:

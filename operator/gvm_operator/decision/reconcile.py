@@ -8,15 +8,14 @@ from dataclasses import replace
 from datetime import timedelta
 
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL, JobStatus
+from gvm_api.status import TERMINAL
 from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.placement import claims_by_role
 from gvm_operator.decision import (
     adoption,
-    claim_record,
-    ending,
     job_defaults,
     job_status,
+    kept_claim,
     lost_fields,
     nodes,
     retention,
@@ -33,13 +32,13 @@ from gvm_operator.decision.acceptance import (
     fields_to_convert,
     with_placement_warnings,
 )
+from gvm_operator.decision.actions import ReconcileResult
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import Observed, is_leaving
 from gvm_operator.decision.own_namespace import objection
-from gvm_operator.decision.queueing import entry, quota
+from gvm_operator.decision.queueing import admission, quota
 from gvm_operator.decision.queueing.request import Request
-from gvm_operator.decision.result import ReconcileResult
 
 _RECHECK = timedelta(minutes=1)
 """How often to check whether something that a queued job lacks exists now. No watch reports it."""
@@ -56,7 +55,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     decision, request = _decide(observed, acceptance, operator, token)
     if operator.serves_queues and not _orphans_children(observed):
         decision = quota.with_workload(observed, acceptance, decision, request)
-    if job is not None and not _is_over(observed, decision.status):
+    if job is not None and decision.status.phase not in TERMINAL and not is_leaving(observed.job):
         decision = _with_records(observed, job, decision, operator)
 
     status = with_health(observed, decision.status)
@@ -65,7 +64,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     remembered = {"claim_retention": retention.in_effect(observed), "converted_fields": fields_to_convert(observed)}
     status = status.model_copy(update=remembered)
     retaining = retention.owner_update(observed, job, operator)
-    retaining += claim_record.update(observed, job) if job is not None else []
+    retaining += kept_claim.note_update(observed, job) if job is not None else []
     releasing = server_release.actions(observed, job, decision.actions) if job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
     actions = (*retaining, *adoption.adoptions(observed), *removals, *releasing, *decision.actions)
@@ -79,10 +78,10 @@ def _decide(
     if is_leaving(observed.job):
         return _while_deleted(observed, acceptance), None
     if observed.status.phase in TERMINAL:
-        return ending.after_the_end(observed, acceptance.job), None
+        return stopping.after_the_end(observed, acceptance.job), None
     if refusal := _refusal(observed, acceptance, operator):
         return stopping.refuse(observed, refusal), None
-    acceptance, request = entry.enter(observed, acceptance, operator)
+    acceptance, request = admission.enter(observed, acceptance, operator)
     if acceptance.job is None:
         decision = stopping.hold(observed, acceptance)
     else:
@@ -111,7 +110,7 @@ def _refusal(observed: Observed, acceptance: Acceptance, operator: Operator) -> 
     held = job_defaults.refusal(observed, operator.job_defaults_problem)
     if held is not None and acceptance.job is not None:
         return held
-    return entry.refusal_without_queue(observed) if operator.requires_queue else None
+    return admission.refusal_without_queue(observed) if operator.requires_queue else None
 
 
 def _with_records(
@@ -132,10 +131,6 @@ def _awaited_claims(observed: Observed, job: GVMTrainingJob | None, defaults: Jo
         return ()
     mounted = set().union(*claims_by_role(defaults.applied_to(job)).values())
     return tuple(name for name in observed.missing_claims if name in mounted)
-
-
-def _is_over(observed: Observed, status: JobStatus) -> bool:
-    return status.phase in TERMINAL or is_leaving(observed.job)
 
 
 def _orphans_children(observed: Observed) -> bool:

@@ -15,16 +15,11 @@ from gvm_runs.verdicts.early_stop import good_model_text
 _MANY_UNJUDGED = 0.05
 """Share of samples that could not be judged above which the job needs attention, as in the alert. A few are normal."""
 _LONGEST = 1000
-_FIGURES = (
-    "iteration",
-    "step",
-    "accuracy",
-    "best_iteration",
-    "accept_rate",
-    "samples_per_second",
-    "realised_variance_reduction",
-    "variance_reduction",
-)
+_NUMBERS = {
+    *("iteration", "step", "best_iteration", "accuracy", "accept_rate", "samples_per_second"),
+    *("variance_reduction", "realised_variance_reduction"),
+}
+_FIGURES = {*_NUMBERS, "stage", "stage_fraction", "sft", "model", "eval_reward", "score_limits"}
 _PARTS = {
     conditions.REWARD_JUDGING: ("RewardFailing", "Judging", "all samples were judged"),
     conditions.ENVIRONMENT_WORKING: ("EnvironmentFailing", "Working", "tools and agents work"),
@@ -39,14 +34,29 @@ def figures(status: JobStatus, report: Progress | None, max_iterations: int | No
     """The learner's metrics. A restarted learner has none at first, so the previous ones are kept until it does."""
     new: dict[str, Any] = {} if max_iterations is None else {"max_iterations": max_iterations}
     if report is not None and report.phase != "Starting":
-        reported = report.model_dump(include=set(_FIGURES), by_alias=False)
+        reported = report.model_dump(include=_NUMBERS, by_alias=False)
         new |= {name: value for name, value in reported.items() if value is not None and math.isfinite(value)}
         # A graded reward ends the accuracy and the acceptance rate that the run had while it gave only 0 and 1.
         new |= {"eval_reward": report.eval_reward, "accuracy": new.get("accuracy")} if report.eval_reward else {}
         new |= {"accept_rate": new.get("accept_rate")} if report.samples_per_second else {}
         new |= {"sft": report.sft} if report.sft else {}
+        new["score_limits"] = report.score_limits or None  # as the API server returns it
         new |= {"resumed": report.resumed, "model": report.model, "has_no_good_model": report.has_no_good_model}
     return status.progress.updated(**new)
+
+
+def is_mere_progress(before: Progress | None, after: Progress | None) -> bool:
+    """Whether two reports are of a running learner, and differ in nothing but figures."""
+    if before is None or after is None or after.phase != "Running":
+        return False
+    return _state(before) == _state(after)
+
+
+def _state(report: Progress) -> dict[str, object]:
+    """The share of unjudged samples and the wording of findings also change with every iteration."""
+    reasons = [finding.reason for finding in report.findings]
+    coarse = {"unjudged_fraction": bool(report.unjudged_fraction), "findings": reasons}
+    return report.model_dump(exclude=_FIGURES) | coarse
 
 
 def with_saved_figures(status: JobStatus, saved: Progress) -> JobStatus:

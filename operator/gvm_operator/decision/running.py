@@ -13,7 +13,6 @@ from gvm_operator.decision import (
     adoption,
     child_changes,
     dead_ends,
-    ending,
     failures,
     job_status,
     learner_first,
@@ -22,7 +21,7 @@ from gvm_operator.decision import (
     stopping,
 )
 from gvm_operator.decision.acceptance import Acceptance
-from gvm_operator.decision.actions import Create, deletions
+from gvm_operator.decision.actions import SETTLE, Create, ReconcileResult, deletions, earliest
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.deadlines import deadlines, readmission_at
 from gvm_operator.decision.gang import Gang, gang
@@ -30,7 +29,6 @@ from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import admission
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.reasons import claim_due, unusable_image
-from gvm_operator.decision.result import SETTLE, ReconcileResult, earliest
 
 _FINAL_PROGRESS = timedelta(seconds=30)
 """How long a finished run waits for the learner's last report."""
@@ -53,16 +51,16 @@ def decide(
     if learner.state == "complete":
         if is_admitted and _is_last_report_due(observed, learner):
             return ReconcileResult(status=status, requeue_at=observed.now + SETTLE, wants_to_run=True)
-        return ending.end(observed, job, "Complete", job_status.result(observed))
+        return stopping.end(observed, job, "Complete", job_status.result(observed))
     if learner.state == "failed":
-        return ending.end(observed, job, learner.reason, learner.message)
+        return stopping.end(observed, job, learner.reason, learner.message)
     deadline = min(deadlines(observed, job, status, learner), default=None)
     if is_admitted and deadline is not None and deadline.at <= observed.now:
-        return ending.end(observed, job, deadline.reason, deadline.message)
+        return stopping.end(observed, job, deadline.reason, deadline.message)
     if job.spec.suspend:
         return stopping.suspend(observed, acceptance)
     if wrong_image := unusable_image(observed.pods_of(names.ROLLOUT)):  # all pods would hold GPUs for nothing
-        return ending.end(observed, job, "InvalidInput", wrong_image.message)
+        return stopping.end(observed, job, "InvalidInput", wrong_image.message)
     site = operator.site(job, observed, learner.attempt)
     if copying := _copy_models(observed, acceptance, operator.job_defaults.applied_to(job), site, operator):
         return copying
@@ -106,7 +104,7 @@ def _copy_models(
         return ReconcileResult(actions=leftovers, status=observed.status, requeue_at=observed.now)
     if step.has_failed:
         uncopied = replace(observed, status=job_status.copying_status(observed, acceptance, step.verdict))
-        return ending.end(uncopied, job, step.verdict.reason, step.verdict.message)
+        return stopping.end(uncopied, job, step.verdict.reason, step.verdict.message)
     # The roles only have pods here if the claim with the copies was deleted, or a backup was restored.
     actions = deletions([*step.delete, *observed.pod_controllers])
     if step.create is not None:

@@ -4,7 +4,8 @@
 the other jobs' claims from being deleted.
 """
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 from gvm_api import env, names
 from gvm_api.errors import SpecError
@@ -15,7 +16,7 @@ from gvm_operator.children import model_copy, placement
 from gvm_operator.children.model_copy import MODELS_LABEL, TEMPLATE_LABEL
 from gvm_operator.children.site import Site
 from gvm_operator.decision import chains, conditions
-from gvm_operator.decision.conditions import ConditionState
+from gvm_operator.decision.conditions import ConditionState, met, troubled, unmet
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -96,7 +97,7 @@ def _success(job: GVMTrainingJob, pods: list[Manifest]) -> Step | None:
         if result.startswith(env.SUCCEEDED):
             copied = _copies(job)
             message = f"copied {' and '.join(copied.paths)} to {copied.volume}: {result.removeprefix(env.SUCCEEDED)}"
-            return Step(verdict=_verdict("Copied", message, holds=True), copied=copied)
+            return Step(verdict=_verdict("Copied", message, met), copied=copied)
     return None
 
 
@@ -131,12 +132,12 @@ def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manife
     if obstacles:
         worst = max(obstacles, key=lambda verdict: verdict.is_trouble)
         message = "; ".join(verdict.message for verdict in obstacles)
-        obstacle = _verdict(worst.reason, message, is_trouble=worst.is_trouble)
+        obstacle = replace(worst, message=one_line(message, 1000))
     else:
         try:
             return model_copy.copy_job(job, site, sources), None
         except SpecError as error:
-            obstacle = _verdict(SOURCE_UNUSABLE, str(error), is_trouble=True)
+            obstacle = _verdict(SOURCE_UNUSABLE, str(error), troubled)
     # A job that is created again, as by gvm resume, has its copies even if the other jobs are gone.
     claim = placement.claim_in(placement.run_volume(job))
     may_have_copies = not claim or phase_of(observed.claim(claim) or {}) == "Bound"
@@ -153,10 +154,10 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Condi
         if (found := find(observed, name)) is not None:
             other, fault = found
             subject = f"job {name}" if other == name else f"job {name} cannot start, because job {other}"
-            return _verdict(reason, f"{field}: {subject} {fault}", is_trouble=True)
+            return _verdict(reason, f"{field}: {subject} {fault}", troubled)
     if cycle := chains.cycle(observed, name):
         message = f"{field}: the jobs {' → '.join(cycle)} wait for each other, so none can start; change one path"
-        return _verdict(SOURCE_UNUSABLE, message, is_trouble=True)
+        return _verdict(SOURCE_UNUSABLE, message, troubled)
     status = read_status(manifest)
     if not status.has_finished:
         is_stalled = conditions.is_true(status.conditions, conditions.STALLED)
@@ -165,7 +166,7 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Condi
     try:
         return stored_job(manifest)
     except InvalidJobError as error:
-        return _verdict(SOURCE_UNUSABLE, f"{field}: job {name} cannot be read: {error.problems[0]}", is_trouble=True)
+        return _verdict(SOURCE_UNUSABLE, f"{field}: job {name} cannot be read: {error.problems[0]}", troubled)
 
 
 def _is_over(existing: Manifest | None, pods: list[Manifest]) -> bool:
@@ -190,9 +191,9 @@ def _failure(observed: Observed, job: GVMTrainingJob, existing: Manifest, pods: 
 
 def _progress(observed: Observed, job: GVMTrainingJob, pods: list[Manifest]) -> ConditionState:
     if problem := trouble([pod for pod in pods if not is_leaving(pod)], observed.now):
-        return _verdict(problem.reason, problem.message, is_trouble=True)
+        return _verdict(problem.reason, problem.message, troubled)
     if observed.uncreated:
-        return _verdict("FailedCreate", observed.uncreated, is_trouble=True)
+        return _verdict("FailedCreate", observed.uncreated, troubled)
     before = conditions.find(observed.status.conditions, conditions.MODELS_COPIED)
     if not pods and observed.copy_jobs and before is not None and before.reason not in (WAITING, *DEAD_ENDS, "Copied"):
         return _verdict(before.reason, before.message)  # at its deadline, the Job deletes the pod with the cause
@@ -203,8 +204,5 @@ def _template(job: Manifest) -> str:
     return str(job["metadata"]["labels"].get(TEMPLATE_LABEL))
 
 
-def _verdict(reason: str, message: str, *, holds: bool = False, is_trouble: bool = False) -> ConditionState:
-    kind = conditions.MODELS_COPIED
-    return ConditionState(
-        type=kind, status=holds, reason=reason, message=one_line(message, 1000), is_trouble=is_trouble
-    )
+def _verdict(reason: str, message: str, state: Callable[[str, str, str], ConditionState] = unmet) -> ConditionState:
+    return state(conditions.MODELS_COPIED, reason, one_line(message, 1000))

@@ -10,7 +10,7 @@ import math
 import signal
 import time
 from collections.abc import Callable, Coroutine
-from dataclasses import replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -22,7 +22,7 @@ from gvm_operator.children.tokens import token
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError
 from gvm_operator.clients.progress import ProgressReader
-from gvm_operator.decision import chains
+from gvm_operator.decision import chains, reports
 from gvm_operator.decision.acceptance import is_managed
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import (
@@ -38,10 +38,10 @@ from gvm_operator.decision.observed import (
 )
 from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import must_be_current, references, with_referenced
-from gvm_operator.runtime import diagnosis, figures
+from gvm_operator.runtime import diagnosis
 from gvm_operator.runtime.cache import Cache, JobKey
+from gvm_operator.runtime.execution import carry_out
 from gvm_operator.runtime.metrics import Metrics
-from gvm_operator.runtime.reconciliation import carry_out
 from gvm_operator.runtime.workqueue import WorkQueue
 
 logger = logging.getLogger(__name__)
@@ -54,50 +54,49 @@ _EVENTS_SECONDS = 10.0
 _FIRST_RESYNC_SECONDS = 5.0
 """Watches only begin after the first listing, and miss what is deleted until then, such as the pods of an evicted job.
 So the second listing follows soon, and the pauses then double until they have their usual length."""
+_TURN_SECONDS = 0.25
+"""Time between two jobs of which only new figures are written. The API server checks all of the CRD's rules for each
+status, so hundreds of running jobs would keep it busy, and delay those that need something done."""
 _STALE_RESYNCS = 3
 _IF_UNSUPPORTED = {KIND: "apply its CustomResourceDefinition", KUEUE_WORKLOAD: "jobs in queues wait"}
 """The consequence to log if the API server does not know a kind."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """What a job's allocator has answered."""
+
+    job_uid: str
+    """Because a new job may have the same name."""
+    progress: Progress | None = None
+    """The latest report."""
+    num_failures: int = 0
+    """How many times in a row it could not be read since."""
+    error: str = ""
+    """Why. Empty after a single failure, which a busy allocator may cause."""
+
+
+@dataclass(eq=False)
 class Controller:
-    """Reconciles all jobs of an operator.
+    """Reconciles all jobs of an operator. `Settings` explains the numbers."""
 
-    Args:
-        token_key: key from which the jobs' tokens are derived.
-        num_workers: number of jobs reconciled at the same time.
-        resync_seconds: time between complete listings.
-        progress_seconds: time between two reads of a running job's progress.
-    """
+    cluster: Cluster
+    _: KW_ONLY
+    operator: Operator
+    token_key: bytes = field(repr=False)
+    progress: ProgressReader
+    metrics: Metrics
+    num_workers: int
+    resync_seconds: float
+    progress_seconds: float
 
-    def __init__(
-        self,
-        cluster: Cluster,
-        *,
-        operator: Operator,
-        token_key: bytes,
-        progress: ProgressReader,
-        metrics: Metrics,
-        num_workers: int,
-        resync_seconds: float,
-        progress_seconds: float,
-    ) -> None:
-        self._cluster = cluster
-        self._operator = operator
-        self._token_key = token_key
-        self._reader = progress
-        self._metrics = metrics
-        self._num_workers = num_workers
-        self._resync_seconds = resync_seconds
-        self._progress_seconds = progress_seconds
+    def __post_init__(self) -> None:
         self._cache = Cache()
-        self._diagnosis = diagnosis.Diagnosis(cluster)
+        self._diagnosis = diagnosis.Diagnosis(self.cluster)
         self._queue: WorkQueue[JobKey] = WorkQueue()
         self._backlog: dict[JobKey, None] = {}
         """The jobs whose status lacks their latest figures, in the order in which they began to wait."""
-        self._progress: dict[JobKey, tuple[str, Progress | None]] = {}
-        """The latest report of each learner, with the UID of its job, because a new job may have the same name."""
-        self._progress_errors: dict[JobKey, tuple[int, str]] = {}
-        """How many times in a row progress could not be read, and why."""
+        self._readings: dict[JobKey, _Reading] = {}
         self._stops: dict[JobKey, Manifest] = {}
         """The pod of each job's last stopped learner, because it is deleted as soon as it has its final message."""
         self._shared: dict[tuple[str, Reference], Manifest | None] = {}
@@ -115,10 +114,10 @@ class Controller:
     async def start(self) -> None:
         """Start all tasks. No job is reconciled before the first complete listing."""
         self._tasks = [
-            asyncio.create_task(self._repeat("resync", self._resync, self._resync_seconds, _FIRST_RESYNC_SECONDS)),
-            asyncio.create_task(self._repeat("progress", self._read_all_progress, self._progress_seconds)),
-            asyncio.create_task(self._repeat("figures", self._write_next_figures, figures.TURN_SECONDS)),
-            *(asyncio.create_task(self._work()) for _ in range(self._num_workers)),
+            asyncio.create_task(self._repeat("resync", self._resync, self.resync_seconds, _FIRST_RESYNC_SECONDS)),
+            asyncio.create_task(self._repeat("progress", self._read_all_progress, self.progress_seconds)),
+            asyncio.create_task(self._repeat("figures", self._write_next_figures, _TURN_SECONDS)),
+            *(asyncio.create_task(self._work()) for _ in range(self.num_workers)),
         ]
 
     async def stop(self) -> None:
@@ -126,7 +125,7 @@ class Controller:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self._reader.close()
+        await self.progress.close()
 
     def on_object(self, manifest: Manifest) -> None:
         """Called by a watch for an object that was added or changed."""
@@ -150,13 +149,13 @@ class Controller:
     @property
     def is_stale(self) -> bool:
         """Whether complete listings have failed for too long to trust the cache."""
-        return self.seconds_since_resync > _STALE_RESYNCS * self._resync_seconds + 30
+        return self.seconds_since_resync > _STALE_RESYNCS * self.resync_seconds + 30
 
     def _wake(self, key: JobKey | None) -> None:
         if key is not None:
             for job in (key, *self._dependants.pop(key, ())):
                 self._queue.add_after(job, _WAKE_SECONDS)
-            self._metrics.due(len(self._queue))
+            self.metrics.due(len(self._queue))
 
     async def _repeat(
         self, task_name: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float, at_first: float = math.inf
@@ -168,19 +167,19 @@ class Controller:
                 at_first = 2 * pause
             except ClusterError as error:
                 logger.warning("%s failed: %s", task_name, error)
-                self._metrics.count_failure(error.reason)
+                self.metrics.count_failure(error.reason)
                 pause = min(seconds, 5.0)
             except Exception:  # outermost loop: the task must survive our own bugs
                 logger.exception("%s failed", task_name)
-                self._metrics.count_failure("Bug")
+                self.metrics.count_failure("Bug")
             await asyncio.sleep(pause)
 
     async def _resync(self) -> None:
         self._shared = {}
         unread: frozenset[str] = frozenset()
-        for kind in (KIND, *CHILD_KINDS, *((KUEUE_WORKLOAD,) if self._operator.serves_queues else ())):
+        for kind in (KIND, *CHILD_KINDS, *((KUEUE_WORKLOAD,) if self.operator.serves_queues else ())):
             try:
-                listing = await asyncio.to_thread(self._cluster.list, kind)
+                listing = await asyncio.to_thread(self.cluster.list, kind)
             except ClusterError as error:
                 if error.code != 404:
                     raise
@@ -207,7 +206,7 @@ class Controller:
             _restart(f"namespace {', '.join(sorted(readable))}", "can be read")
         self._unread = unread
         self._resynced_at = time.monotonic()
-        self._metrics.set_resync_time(time.time())
+        self.metrics.set_resync_time(time.time())
         if not self.listed.is_set():
             self.listed.set()
             for key in self._cache.jobs():
@@ -221,22 +220,20 @@ class Controller:
         )
 
     async def _read_progress(self, key: JobKey) -> None:
-        response = await self._reader.read(*key, token(self._token_key, *key))
-        job = self._cache.job(key)
-        if job is None:
+        response = await self.progress.read(*key, token(self.token_key, *key))
+        if (job := self._cache.job(key)) is None:
             return
-        previous, previous_error = self._last_progress(key, job), self._progress_error(key)
+        before = self._reading(key, job)
         if isinstance(response, Progress):
-            self._progress_errors.pop(key, None)
+            now = _Reading(before.job_uid, response)
         else:
-            self._progress_errors[key] = self._progress_errors.get(key, (0, ""))[0] + 1, response
-        self._progress[key] = job["metadata"]["uid"], response if isinstance(response, Progress) else previous
-        if (error := self._progress_error(key)) and error != previous_error:
-            logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, error)
-        latest = self._last_progress(key, job)
-        if error == previous_error and latest == previous:
+            now = replace(before, num_failures=before.num_failures + 1, error=response if before.num_failures else "")
+        self._readings[key] = now
+        if now.error and now.error != before.error:
+            logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, now.error)
+        if (now.error, now.progress) == (before.error, before.progress):
             return
-        if error == previous_error and figures.is_mere_progress(previous, latest):
+        if now.error == before.error and reports.is_mere_progress(before.progress, now.progress):
             self._backlog[key] = None
         else:
             self._wake(key)
@@ -248,38 +245,30 @@ class Controller:
             del self._backlog[key]
             self._queue.add(key)
 
-    def _progress_error(self, key: JobKey) -> str:
-        """Why progress cannot be read. Empty after a single failure, which a busy allocator may cause."""
-        num_failures, cause = self._progress_errors.get(key, (0, ""))
-        return cause if num_failures > 1 else ""
-
-    def _last_progress(self, key: JobKey, job: Manifest) -> Progress | None:
-        """The latest report of this job's learner."""
-        uid, progress = self._progress.get(key, ("", None))
-        return progress if uid == job["metadata"]["uid"] else None
+    def _reading(self, key: JobKey, job: Manifest) -> _Reading:
+        blank = _Reading(job["metadata"]["uid"])
+        return known if (known := self._readings.get(key, blank)).job_uid == blank.job_uid else blank
 
     def _needs_progress(self, key: JobKey, observed: Observed) -> bool:
         """Whether to ask for progress before deciding: on the first reconciliation, and when a learner has ended."""
-        is_first = self._progress.get(key, ("", None))[0] != observed.job["metadata"]["uid"]
+        is_first = self._reading(key, observed.job) is not self._readings.get(key)
         has_ended = any(condition_of(job, "Complete") for job in observed.learner_jobs.values())
         return _has_allocator(observed) and (is_first or has_ended)
 
     def _observe_cache(self, key: JobKey) -> Observed | None:
-        """The job's state as far as it is in the cache.
-
-        None if the job does not exist or belongs to another controller.
-        """
+        """The job's state as far as it is in the cache. None if it does not exist or has another controller."""
         job, children = self._cache.job(key), self._cache.children(key)
         if job is None or not is_managed(job):
             return None
+        reading = self._reading(key, job)
         return Observed(
             job=job,
             status=read_status(job),
             now=datetime.now(UTC),
             children=tuple(child for child in children if child["kind"] != "Pod"),
             pods=tuple(child for child in children if child["kind"] == "Pod"),
-            progress=self._last_progress(key, job),
-            progress_error=self._progress_error(key),
+            progress=reading.progress,
+            progress_error=reading.error,
             stopped_learner=self._stops.get(key),
         )
 
@@ -291,7 +280,7 @@ class Controller:
             observed = self._observe_cache(key)
         if observed is None:
             return None
-        needed = references(observed, self._operator.job_defaults)
+        needed = references(observed, self.operator.job_defaults)
         objects = {reference: await self._find(key, reference, observed) for reference in needed}
         if diagnosis.is_needed(observed):
             self._queue.add_after(key, _EVENTS_SECONDS)
@@ -307,7 +296,7 @@ class Controller:
             return self._shared[namespace, reference]
         manifest: Manifest | None = None
         try:
-            manifest = await asyncio.to_thread(self._cluster.get, reference.kind, namespace, reference.name)
+            manifest = await asyncio.to_thread(self.cluster.get, reference.kind, namespace, reference.name)
         except ClusterError as error:
             if error.code != 404:
                 raise
@@ -318,7 +307,7 @@ class Controller:
         await self.listed.wait()
         while True:
             key = await self._queue.get()
-            self._metrics.due(len(self._queue))
+            self.metrics.due(len(self._queue))
             started, cause = time.perf_counter(), ""
             try:
                 await self._reconcile(key)
@@ -332,7 +321,7 @@ class Controller:
                 self._retry(key)
             finally:
                 self._queue.done(key)
-            self._metrics.count_reconcile(time.perf_counter() - started, error=cause)
+            self.metrics.count_reconcile(time.perf_counter() - started, error=cause)
 
     def _retry(self, key: JobKey) -> None:
         self._failures[key] = self._failures.get(key, 0) + 1
@@ -344,17 +333,16 @@ class Controller:
         if observed is None:
             self._forget(key)
             return
-        decision = desired(observed, operator=self._operator, token=token(self._token_key, *key))
+        decision = desired(observed, operator=self.operator, token=token(self.token_key, *key))
         loop = asyncio.get_running_loop()
 
         def cache_object(manifest: Manifest) -> None:
-            """Update the cache at once, in its own event loop, because a watch may report next that the object is
-            gone."""
+            """At once, because a watch may report next that the object is gone."""
             loop.call_soon_threadsafe(self._cache.store, manifest)
 
         optional = self._unknown_kinds - {KUEUE_WORKLOAD}
-        status, done = await asyncio.to_thread(carry_out, self._cluster, observed, decision, cache_object, optional)
-        self._metrics.job(key, observed.job, status)
+        status, done = await asyncio.to_thread(carry_out, self.cluster, observed, decision, cache_object, optional)
+        self.metrics.job(key, observed.job, status)
         if decision.requeue_at is not None:
             wait = decision.requeue_at - datetime.now(UTC)
             self._queue.add_after(key, max(0.1, wait / timedelta(seconds=1)))
@@ -367,10 +355,9 @@ class Controller:
 
     def _forget(self, key: JobKey) -> None:
         self._queue.forget(key)
-        self._metrics.forget(key)
-        self._progress.pop(key, None)
+        self.metrics.forget(key)
+        self._readings.pop(key, None)
         self._stops.pop(key, None)
-        self._progress_errors.pop(key, None)
         self._failures.pop(key, None)
 
 

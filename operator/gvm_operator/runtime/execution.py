@@ -1,20 +1,70 @@
-"""Carries out actions one by one, and reports their results."""
+"""Carries out a decision about a job, and writes its status. Blocking, and independent of the cache."""
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
 from gvm_api.base import Manifest
 from gvm_api.spec import KIND
-from gvm_api.status import JobStatus
+from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
-from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, Refusal, makes_pods
+from gvm_operator.decision import events, job_status
+from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, ReconcileResult, Refusal, makes_pods
 from gvm_operator.decision.adoption import owner_reference
-from gvm_operator.decision.observed import job_uid_in
+from gvm_operator.decision.observed import Observed, job_uid_in
 
 logger = logging.getLogger(__name__)
+
+Saw = Callable[[Manifest], object]
+"""Called with every object that the API server returns."""
+
+
+def carry_out(
+    cluster: Cluster, observed: Observed, decision: ReconcileResult, saw: Saw, unknown_kinds: Collection[str] = ()
+) -> tuple[JobStatus, ActionResults]:
+    """Execute the decision, as `Executor.perform` does, and write the status. Returns the outcomes of both.
+
+    Raises:
+        ClusterError: the status cannot be written, e.g. (409) because the job has changed since.
+    """
+    if decision.status.phase in TERMINAL:  # first, so that the end is recorded even if cleaning up fails
+        _write_status(cluster, observed, decision.status, saw)
+    done = Executor(cluster, observed.job).perform(decision.actions, unknown_kinds)
+    for manifest in done.seen:
+        saw(manifest)
+    for refusal in done.refusals:
+        logger.warning("%s: %s", _name(observed), refusal.message)
+    status = job_status.with_refusals(observed, decision.status, done.refusals)
+    if status.phase not in TERMINAL:
+        _write_status(cluster, observed, status, saw)
+    return status, done
+
+
+def _write_status(cluster: Cluster, observed: Observed, status: JobStatus, saw: Saw) -> None:
+    job = observed.job
+    if status == observed.status:
+        return
+    try:
+        written = cluster.patch_status(job, status_patch(status))
+    except ClusterError as error:
+        if error.code == 404:
+            return  # deleted; the watch reports it
+        if error.code == 409:  # changed; the next pass decides again
+            saw({**cluster.get(KIND, job["metadata"]["namespace"], observed.name), "kind": KIND})
+        raise
+    saw({**written, "kind": KIND})
+    for event in events.transitions(observed.status, status):
+        try:
+            cluster.record(events.manifest(event, job, observed.now))
+        except ClusterError as error:  # events are only for people
+            logger.warning("%s: the event %s was not recorded: %s", _name(observed), event.reason, error)
+        logger.info("%s: %s: %s", _name(observed), event.reason, event.message)
+
+
+def _name(observed: Observed) -> str:
+    return f"{observed.job['metadata']['namespace']}/{observed.name}"
 
 
 @dataclass(kw_only=True, slots=True)
@@ -110,11 +160,7 @@ class Executor:
 
     def _get_if_ours(self, kind: str, name: str, error: ClusterError) -> Manifest | None:
         """The existing object with that name if it belongs to this job. Another operator may have created it."""
-        try:
-            existing = self._cluster.get(kind, self._namespace, name)
-        except ClusterError as lookup_error:
-            if lookup_error.code != 404:
-                raise
+        if (existing := self._cluster.find(kind, self._namespace, name)) is None:
             return None  # it belonged to an earlier job, and has just been deleted
         owners = existing["metadata"].get("ownerReferences") or []
         if self._job["metadata"]["uid"] in (*(owner.get("uid") for owner in owners), job_uid_in(existing)):

@@ -16,8 +16,7 @@ from gvm_operator.children.labels import JOB_LABEL
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES
 from gvm_operator.clients.connection import Connection
-from gvm_operator.clients.login import Login
-from gvm_operator.clients.plugin import PluginError
+from gvm_operator.clients.login import Login, PluginError
 from gvm_operator.decision.observed import Manifest
 from gvm_operator.runtime.controller import Controller
 
@@ -87,10 +86,9 @@ def registry(
             raise RuntimeError(f"no complete listing for {controller.seconds_since_resync:.0f} s")
         return controller.seconds_since_resync
 
-    kopf.on.event(*RESOURCES[KIND], registry=handlers, id=KIND)(_event_handler(controller, KIND))
-    for kind in (*_WATCHED, *((KUEUE_WORKLOAD,) if serves_queues else ())):
-        has_label = {JOB_LABEL: kopf.PRESENT}
-        kopf.on.event(*RESOURCES[kind], labels=has_label, registry=handlers, id=kind)(_event_handler(controller, kind))
+    for kind in (KIND, *_WATCHED, *((KUEUE_WORKLOAD,) if serves_queues else ())):
+        labels = None if kind == KIND else {JOB_LABEL: kopf.PRESENT}
+        kopf.on.event(*RESOURCES[kind], labels=labels, registry=handlers, id=kind)(_event_handler(controller, kind))
     return handlers
 
 

@@ -392,7 +392,7 @@ def test_the_operator_s_watches_wait_for_a_failed_plugin_and_renew_refused_crede
 def test_a_plugin_that_hangs_or_gives_nothing_is_an_outage(
     cluster, kubeconfig, plugin, monkeypatch, script, seconds, fault
 ):
-    monkeypatch.setattr("gvm_operator.clients.plugin.DEADLINE_SECONDS", seconds)
+    monkeypatch.setattr("gvm_operator.clients.login.DEADLINE_SECONDS", seconds)
     server = cluster()
     kubeconfig("a", server.entry, {"exec": plugin.user["exec"] | {"args": ["-c", script]}})
     assert ClusterJob.named("a").poll() is None

@@ -21,7 +21,7 @@ from gvm_api.paths import section_at, value_at, with_value
 from gvm_api.spec import KIND
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Images, cluster_site
-from gvm_operator.decision.claim_record import NOTED
+from gvm_operator.decision.kept_claim import NOTED
 from gvm_runs.continuation import check_settings
 from gvm_runs.directory import RunDirectory
 from gvm_trainer.records.run_writer import Records, job_to_run

@@ -11,17 +11,17 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.status import TERMINAL, Condition, JobStatus
+from gvm_operator.children.merge import overlaid
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL
 from gvm_operator.children.workload import KUEUE_WORKLOAD, REQUEST_LABEL
 from gvm_operator.decision import conditions, stopping
 from gvm_operator.decision.acceptance import Acceptance
-from gvm_operator.decision.actions import Action, Create, Delete, Patch, deletions
+from gvm_operator.decision.actions import Action, Create, Delete, Patch, ReconcileResult, deletions
 from gvm_operator.decision.conditions import ConditionState, met, unmet
-from gvm_operator.decision.observed import Manifest, Observed, role_of
-from gvm_operator.decision.queueing import admission, priority, readiness, readmission
+from gvm_operator.decision.observed import Manifest, Observed, is_ready, phase_of, role_of
+from gvm_operator.decision.queueing import admission, priority, readmission
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState
-from gvm_operator.decision.result import ReconcileResult
 
 _KEEP_THEIR_PLACE = ("Preempted", "NodeFailures")
 """Reasons for an eviction after which a Workload is queued again at once. After other evictions Kueue waits first."""
@@ -76,7 +76,7 @@ def _priority_update(existing: WorkloadState, request: Request | None) -> list[A
 
 def _reports(observed: Observed, status: JobStatus) -> list[Action]:
     """Update PodsReady, and return the learner's quota if an ended job keeps its other pods."""
-    if verdict := readiness.transition(observed, status):
+    if verdict := _pods_ready(observed, status):
         return _status_update(observed, [verdict])
     existing = WorkloadState.of(observed)
     if status.phase not in TERMINAL or not existing.is_admitted or existing.status.get("reclaimablePods"):
@@ -113,19 +113,48 @@ def _release(observed: Observed, *more: ConditionState) -> list[Action]:
 def _status_update(observed: Observed, verdicts: Sequence[ConditionState], **fields: Any) -> list[Action]:
     existing = WorkloadState.of(observed)
     before = [Condition.model_validate(condition) for condition in existing.status.get("conditions") or ()]
-    after = conditions.apply_verdicts(
-        before, verdicts, now=observed.now, generation=existing.metadata.get("generation")
-    )
+    generation = existing.metadata.get("generation")
+    after = conditions.apply_verdicts(before, verdicts, now=observed.now, generation=generation)
     status = {"conditions": [condition.model_dump(exclude_none=True) for condition in after], **fields}
     return _patch(existing, {"status": status}, subresource="status")
 
 
 def _patch(existing: WorkloadState, change: Manifest, *, subresource: str = "") -> list[Action]:
     """Change the Workload unless Kueue has done so since: it may have reserved quota, or added a condition."""
-    metadata = {**change.get("metadata", {}), "resourceVersion": existing.metadata["resourceVersion"]}
-    change = {**change, "metadata": metadata}
+    change = overlaid(change, {"metadata": {"resourceVersion": existing.metadata["resourceVersion"]}})
     return [Patch(kind=KUEUE_WORKLOAD, name=existing.metadata["name"], change=change, subresource=subresource)]
 
 
 def _deletion(existing: WorkloadState) -> list[Action]:
     return deletions([{"kind": KUEUE_WORKLOAD, "metadata": existing.metadata}]) if existing.exists else []
+
+
+def _pods_ready(observed: Observed, status: JobStatus) -> ConditionState | None:
+    """PodsReady, if it has to change. By it, Kueue evicts jobs that do not start or recover. Missing: yet to start."""
+    existing, can_train = WorkloadState.of(observed), _can_train(observed, status)
+    if not existing.holds("Admitted") or can_train == existing.holds("PodsReady"):
+        return None
+    if not can_train:
+        return unmet("PodsReady", "WaitForRecovery", "the job cannot train")
+    reason = "Recovered" if existing.condition("PodsReady").get("reason") == "WaitForRecovery" else "Started"
+    return met("PodsReady", reason, "the job has the pods that it needs")
+
+
+def _can_train(observed: Observed, status: JobStatus) -> bool:
+    """A learner needs all its servers to start, and one to go on. After the end, only the pods that are kept count."""
+    is_training, has_ended = status.phase == "Running", status.phase in TERMINAL
+    for role in WorkloadState.of(observed).assignments.keys() - {names.LEARNER}:
+        num_wanted = sum(deployment["spec"]["replicas"] for deployment in observed.of_role("Deployment", role))
+        num_needed = 1 if is_training or has_ended else num_wanted
+        if not num_wanted or sum(map(is_ready, observed.pods_of(role))) < num_needed:
+            return False
+    if has_ended:
+        return True
+    attempt = observed.learner_jobs.get(observed.attempt)
+    if attempt is None:
+        return False
+    if conditions.is_true(status.conditions, conditions.LEARNER_RUNNING) and is_training:
+        return True  # even if a container that the user added is not ready
+    pods = observed.pods_of(names.LEARNER, attempt=observed.attempt)
+    working = [pod for pod in pods if is_ready(pod) or phase_of(pod) == "Succeeded"]
+    return len(working) >= int(attempt["spec"]["completions"])

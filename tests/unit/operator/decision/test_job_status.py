@@ -399,6 +399,13 @@ def test_figures_are_kept_until_the_learner_reports_new_ones(make_job, team) -> 
     assert (unknown.progress.iteration, unknown.progress.accuracy) == (4, 0.5)
 
 
+def test_the_limits_of_a_score_are_shown_with_it_as_long_as_they_hold(make_job, team) -> None:
+    limits = "10 % of the responses were cut off"
+    status = live(make_job, *team, progress=WORKING.model_copy(update={"score_limits": limits}))
+    assert status_patch(status)["progress"]["scoreLimits"] == limits
+    assert live(make_job, *team, progress=WORKING, before=status).progress.score_limits is None
+
+
 def test_figures_are_short_enough_for_kubectl_s_table(make_job, team) -> None:
     status = live(make_job, *team, progress=WORKING.model_copy(update={"accept_rate": 0.45390070921985815}))
     assert status.progress.accept_rate == 0.4539

@@ -707,7 +707,7 @@ def test_stopping_leaves_no_task_behind(cluster, make_job) -> None:
 
 
 def test_mere_progress_waits_for_its_turn_but_a_warning_does_not(cluster, make_job, monkeypatch) -> None:
-    monkeypatch.setattr(controller.figures, "TURN_SECONDS", 3600)
+    monkeypatch.setattr(controller, "_TURN_SECONDS", 3600)
     cluster.apply(make_job())
 
     async def story(scene: Scene) -> None:

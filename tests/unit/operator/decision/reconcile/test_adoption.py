@@ -5,7 +5,7 @@ import copy
 from job_lives import ALL_KINDS, fail_gang, start, told
 
 from gvm_api.spec import KIND
-from gvm_operator.runtime.reconciliation import carry_out
+from gvm_operator.runtime.execution import carry_out
 
 
 def orphan(cluster):

@@ -4,7 +4,7 @@ import pytest
 from job_lives import WORKING, start
 
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.runtime.reconciliation import carry_out
+from gvm_operator.runtime.execution import carry_out
 
 INVALID = ClusterError(400, "BadRequest", 'Job in version "v1" cannot be handled as a Job: cannot unmarshal number')
 OVER_QUOTA = ClusterError(403, "Forbidden", "exceeded quota: team")

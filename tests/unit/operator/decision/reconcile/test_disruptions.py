@@ -8,7 +8,7 @@ from job_lives import fail_gang, start, told
 
 from gvm_operator.clients.cluster import ClusterError
 from gvm_operator.decision.observed import stamp
-from gvm_operator.runtime.reconciliation import carry_out
+from gvm_operator.runtime.execution import carry_out
 
 
 def evict(cluster, operator):

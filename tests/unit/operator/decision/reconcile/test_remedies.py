@@ -19,7 +19,7 @@ from gvm_operator.children.labels import READER_ANNOTATION
 from gvm_operator.clients.cluster import ClusterError
 from gvm_operator.decision.own_namespace import Credentials
 from gvm_operator.decision.reconcile import desired
-from gvm_operator.runtime.reconciliation import carry_out
+from gvm_operator.runtime.execution import carry_out
 
 CLAIM, JOB = ("PersistentVolumeClaim", "default", "a-run"), (KIND, "default", "a")
 QUEUE = "kueue.x-k8s.io/queue-name"
