@@ -21,7 +21,7 @@ from benchmarks.chaos.services import Services
 from benchmarks.chaos.victims import family, strike
 
 from gvm_cli.records import local_runs
-from gvm_cli.run import shared_memory
+from gvm_cli.run.processes import segments_used_by
 from gvm_runs.directory import RunDirectory
 
 _POLL_SECONDS, _STAGE_POLL_SECONDS = 0.2, 0.02
@@ -78,7 +78,7 @@ class DisturbedRun:
                     break
                 began = time.monotonic()
                 runner = psutil.Process(self._runner.pid)
-                self.segments |= shared_memory.segments_used_by(family(runner))
+                self.segments |= segments_used_by(family(runner))
                 met = [
                     *self._disturb_services(point.blows),
                     *strike([b for b in point.blows if b.victim in VICTIMS], runner),

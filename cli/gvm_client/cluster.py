@@ -1,6 +1,7 @@
 """A job in a cluster."""
 
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,22 +15,27 @@ from gvm_cli.records.job_files import JobFiles
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
 from gvm_client.job import Job, JobError
-from gvm_client.watch import EndWatch
+from gvm_operator.children.merge import nested
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import ClusterError, Manifest
 from gvm_operator.decision import claims, source_models
 from gvm_runs.models import RunModels
 
 _NEED_THE_USER = (*claims.REASONS, *source_models.DEAD_ENDS)
+_TOO_OLD = 410
 
 
 class JobInCluster(Job):
-    """A GVMTrainingJob. It stays with the context in which it was created or found."""
+    """A GVMTrainingJob. It stays with the context in which it was created or found.
+
+    It is watched between two looks, because its time to live may delete it right after its end.
+    """
 
     def __init__(self, resource: ClusterJob) -> None:
         self._resource, self.name, self.namespace = resource, resource.name, resource.namespace
         self._reported = ""
-        self._watch = EndWatch(resource)
+        self._watched_version = resource.created_version
+        self._ended: Manifest | None = None
 
     def __repr__(self) -> str:
         return f"<job {self.name} in namespace {self.namespace}>"
@@ -72,25 +78,42 @@ class JobInCluster(Job):
         return manifest, status, status.phase in TERMINAL or is_stopped
 
     def pause(self, seconds: float) -> None:
-        """Wait between two looks."""
-        self._watch.pause(seconds)
+        """Let this time pass, or less if the job ends. Without a watch, as for a role that may only get jobs, sleep."""
+        until = time.monotonic() + seconds
+        if seconds < 1 or not self._sees_end(int(seconds)):  # the API server counts whole seconds
+            time.sleep(max(0.0, until - time.monotonic()))
 
     _pause = pause
 
     def _stored(self) -> Manifest | None:
+        """A job that its time to live has deleted counts as it was last stored."""
         try:
             return self._resource.poll()
         except ClusterError as error:
-            ended = self._watch.ended() if error.code == 404 else None
-            if ended is None:
+            # The API server replays what has happened since the last watch.
+            has_ended = error.code == 404 and (self._ended is not None or self._sees_end(1))
+            if not (has_ended and expires(self._ended)):
                 raise
-            return ended
+            return self._ended
+
+    def _sees_end(self, seconds: int) -> bool:
+        try:
+            for event in self._resource.watch(self._watched_version, seconds):
+                manifest = event["object"]
+                self._watched_version = manifest["metadata"]["resourceVersion"]
+                if event["type"] != "BOOKMARK":
+                    self._ended = manifest if read_status(manifest).phase in TERMINAL else None
+                    if self._ended is not None:
+                        return True
+        except ClusterError as error:  # the next look reports any lasting error
+            if error.code == _TOO_OLD and self._watched_version:
+                self._watched_version = ""
+                return self._sees_end(seconds)
+        return False
 
     def _poll(self) -> tuple[JobStatus, bool]:
         _, status, has_ended = self.look()
-        if status.message != self._reported and any(
-            condition.reason in _NEED_THE_USER for condition in status.conditions
-        ):
+        if status.message != self._reported and any(each.reason in _NEED_THE_USER for each in status.conditions):
             self._reported = status.message
             sys.stderr.write(f"job {self.name} is waiting: {printable(status.message)}\n")
         return status, has_ended
@@ -112,6 +135,11 @@ class JobInCluster(Job):
         with _as_job_error(), self._files() as files:
             if files.has_started:
                 files.download(folder, [path], on_progress)
+
+
+def expires(job: Manifest | None) -> bool:
+    """Whether a stored job has a time to live."""
+    return nested(job, "spec", "runPolicy", "ttlSecondsAfterFinished") is not None
 
 
 @contextmanager

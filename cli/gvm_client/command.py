@@ -3,7 +3,6 @@
 import json
 import signal
 import time
-import warnings
 from datetime import UTC, datetime
 from typing import Annotated
 
@@ -17,7 +16,7 @@ from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.status.hints import next_steps
 from gvm_cli.terminal import exit_on_problems, fail, printable, warn
 from gvm_client import submitting
-from gvm_client.cluster import JobInCluster
+from gvm_client.cluster import JobInCluster, expires
 from gvm_client.job import JobError, pause_seconds
 from gvm_operator.clients.cluster import ClusterError
 from gvm_operator.decision import acceptance, conditions, events, source_models
@@ -74,6 +73,7 @@ def submit(
     job, remarks = read_here(file, overrides)
     warn([*remarks, *check_job(job, runs_here=False, static=static), *volume_warnings(job.spec)])
     created = _create(job, namespace)
+    warn(submitting.code_warnings(job))
     if as_json and not wait:
         typer.echo(json.dumps({"name": created.name, "namespace": created.namespace}))
     elif not quiet:
@@ -93,18 +93,13 @@ def submit(
 
 def _create(job: GVMTrainingJob, namespace: str | None) -> JobInCluster:
     try:
-        with warnings.catch_warnings(record=True) as caught:
-            warnings.simplefilter("always", UserWarning)
-            created = submitting.submit(job, cluster=True, namespace=namespace)
+        return JobInCluster.create(job, namespace)
     except JobError as error:
         refusal = error.__cause__ if isinstance(error.__cause__, ClusterError) else None
         if refusal is not None and refusal.reason == "AlreadyExists":
             fix = "choose another with --set metadata.name=NAME, or train that job further with gvm resume"
             fail(f"metadata.name: a job {job.metadata.name!r} exists already; {fix}", _INVALID)
         fail(str(error), _INVALID if refusal is not None and refusal.code in (400, 422) else _FAILED)
-    warn(str(warning.message) for warning in caught if warning.category is UserWarning)
-    assert isinstance(created, JobInCluster)
-    return created
 
 
 def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
@@ -119,8 +114,7 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
             cause = status.message if manifest is None else "no operator has picked it up"
             fail(f"stopped waiting for job {job.name} after {_SILENCE_SECONDS:g} s, because {cause}")
         if as_json:
-            run_policy = (manifest or {}).get("spec", {}).get("runPolicy", {})
-            records.print_new(status, has_ended=has_ended, expires="ttlSecondsAfterFinished" in run_policy)
+            records.print_new(status, has_ended=has_ended, expires=expires(manifest))
         if status.has_ended_without_model:
             learning = conditions.find(status.conditions, conditions.LEARNING)
             warn(learning.message.splitlines() if learning else ())

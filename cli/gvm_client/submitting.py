@@ -3,15 +3,14 @@
 import json
 import os
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from gvm_api.load import load_job, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records.cluster_session import ClusterFilesError
-from gvm_cli.terminal import progress
-from gvm_cli.upload.copying import extra_warning, upload_code
+from gvm_cli.upload.copying import upload_code
 from gvm_client.job import Job, JobError
 from gvm_client.local import LocalJob
 
@@ -45,13 +44,18 @@ def submit(
         raise ValueError("run_dir and new are for this machine; in a cluster, give a new run another metadata.name")
     from gvm_client.cluster import JobInCluster  # Kubernetes' client is slow to load
 
-    if (code := valid.spec.code) is not None and not (code.config_map or code.volume or valid.spec.learner.image):
-        warnings.warn(
-            f"spec.code.path: no pod will have the folder {code.path!r}, unless it is in the learner's image; name a "
-            "claim in code.volume, and upload the folder first (gvm upload, or gvm_client.upload)",
-            stacklevel=2,
-        )
+    for warning in code_warnings(valid):
+        warnings.warn(warning, stacklevel=2)
     return JobInCluster.create(valid, namespace)
+
+
+def code_warnings(job: GVMTrainingJob) -> Iterator[str]:
+    """A warning if a job for a cluster does not say how its code gets there."""
+    if (code := job.spec.code) is not None and not (code.config_map or code.volume or job.spec.learner.image):
+        yield (
+            f"spec.code.path: no pod will have the folder {code.path!r}, unless it is in the learner's image; name a "
+            "claim in code.volume, and upload the folder first (gvm upload, or gvm_client.upload)"
+        )
 
 
 def upload(
@@ -75,12 +79,11 @@ def upload(
         ValueError: the job names no claim, or the folder cannot be read.
     """
     try:
-        with progress("uploading") as on_progress:
-            done = upload_code(_load_and_validate(job), namespace, size=size, deletes=delete, on_progress=on_progress)
+        _, remark = upload_code(_load_and_validate(job), namespace, size=size, deletes=delete)
     except ClusterFilesError as error:
         raise JobError(str(error)) from error
-    if done.extra:
-        warnings.warn(extra_warning(done, "delete=True"), stacklevel=2)
+    if remark:
+        warnings.warn(f"{remark}; delete=True removes them", stacklevel=2)
 
 
 def attach(job: str | os.PathLike[str], *, cluster: bool = False, namespace: str | None = None) -> Job:

@@ -14,7 +14,7 @@ IDLE_SECONDS = 60.0
 """Connections without any traffic for this long are closed."""
 
 
-class FileServer:
+class FileServer(ThreadingHTTPServer):
     """Runs in its own threads from creation to `close`.
 
     Args:
@@ -24,48 +24,33 @@ class FileServer:
         token: clients must send it as `Authorization: Bearer TOKEN`.
     """
 
+    request_queue_size = 1024  # all servers ask for a shard at the same time; those beyond it would wait for seconds
+
     def __init__(self, directory: Path, *, host: str, port: int, token: str) -> None:
-        root, self.token = directory.resolve(), token
-
-        class Handler(_Handler):
-            expected = f"Bearer {token}".encode()
-            directory = root
-
-        self._server = (_ServerOfIpv6 if ":" in host else _Server)((host, port), Handler)
-        self._thread = threading.Thread(target=self._server.serve_forever, name="weights", daemon=True)
+        self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        super().__init__((host, port), _Handler)
+        self.directory, self.token, self.port = directory.resolve(), token, self.server_port
+        self._thread = threading.Thread(target=self.serve_forever, name="weights", daemon=True)
         self._thread.start()
-
-    @property
-    def port(self) -> int:
-        """The port on which it listens."""
-        return int(self._server.server_address[1])
 
     def close(self) -> None:
         """Stop listening."""
-        self._server.shutdown()
-        self._server.server_close()
+        self.shutdown()
+        self.server_close()
         self._thread.join()
 
 
-class _Server(ThreadingHTTPServer):
-    request_queue_size = 1024  # all servers ask for a shard at the same time; those beyond it would wait for seconds
-
-
-class _ServerOfIpv6(_Server):
-    address_family = socket.AF_INET6
-
-
 class _Handler(BaseHTTPRequestHandler):
-    expected: bytes
-    directory: Path
+    server: FileServer
     timeout = IDLE_SECONDS
 
     def do_GET(self) -> None:
-        if not hmac.compare_digest(self.headers.get("Authorization", "").encode(), self.expected):
+        expected = f"Bearer {self.server.token}".encode()
+        if not hmac.compare_digest(self.headers.get("Authorization", "").encode(), expected):
             self.send_error(HTTPStatus.UNAUTHORIZED)
             return
-        path = (self.directory / self.path.lstrip("/")).resolve()
-        if not (path.is_relative_to(self.directory) and path.is_file()):
+        path = (self.server.directory / self.path.lstrip("/")).resolve()
+        if not (path.is_relative_to(self.server.directory) and path.is_file()):
             self.send_error(HTTPStatus.NOT_FOUND)
             return
         with path.open("rb") as file:

@@ -25,7 +25,7 @@ from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.cluster_choice import ClusterChoice
 from gvm_cli.terminal import exit_on_problems, fail, printable
 from gvm_operator.decision import claims
-from gvm_operator.decision.observed import end_of, is_active, runs
+from gvm_operator.decision.observed import end_of, is_active, is_leaving, runs
 
 if TYPE_CHECKING:
     from gvm_operator.clients.cluster import Cluster
@@ -171,13 +171,12 @@ class ClusterSession:
             if is_slow:
                 reason, message = self._claim_problem(pod) or (reason, message or self._last_warning(pod))
             why = one_line(f"{reason}: {message}" if message else reason, 1000)
-            has_ended = pod["status"].get("phase") in ("Succeeded", "Failed")
             is_lasting = re.search(r"persistentvolumeclaim \S+ (not found|is being deleted)", message)
             is_misplaced = reason == "Unschedulable" or re.search(r"MountVolume.* not found", message)
             if has_fallback and is_misplaced and (is_slow or is_lasting) and not _lacks_run_claim(pod, message):
                 self._delete("Pod", name)
                 raise PlacementError(f"{description} did not start ({why})")
-            if has_ended or is_lasting or reason in (*_FATAL_REASONS, claims.UNSUPPORTED) or waited > seconds:
+            if not is_active(pod) or is_lasting or reason in (*_FATAL_REASONS, claims.UNSUPPORTED) or waited > seconds:
                 raise ClusterFilesError(f"{description} did not start ({why})")
             if is_slow and why != reported:
                 reported = why
@@ -222,7 +221,10 @@ class ClusterSession:
 
     def _create_temporary(self, kind: str, manifest: Manifest) -> str:
         name: str = manifest["metadata"]["name"]
-        self._stack.enter_context(_exit_on_sigterm())
+        if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+            # The default ends the process without leaving its `with` blocks, which would leave the object behind.
+            signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+            self._stack.callback(signal.signal, signal.SIGTERM, signal.SIG_DFL)
         self._stack.callback(self._delete, kind, name)
         self.create(manifest)
         return name
@@ -235,9 +237,7 @@ class ClusterSession:
 
 def is_running(pod: Manifest) -> bool:
     """Whether programs can be run in a pod."""
-    containers = pod["status"].get("containerStatuses") or ()
-    is_up = any(container["name"] == names.ALLOCATOR and "running" in container["state"] for container in containers)
-    return is_up and "deletionTimestamp" not in pod["metadata"]
+    return runs(pod, names.ALLOCATOR) and not is_leaving(pod)
 
 
 def _has_begun(pod: Manifest) -> bool:
@@ -265,23 +265,6 @@ def cause(errors: str) -> str:
     lines = [line for line in errors.splitlines() if line.strip()]
     telling = [line for line in lines if not line.startswith("command terminated with exit code")]
     return one_line((telling or lines or [""])[-1])
-
-
-@contextmanager
-def _exit_on_sigterm() -> Iterator[None]:
-    """Python's default ends the process without leaving its `with` blocks, which would leave the reader running."""
-    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
-        yield
-        return
-
-    def leave(number: int, _: object) -> None:
-        raise SystemExit(128 + number)
-
-    signal.signal(signal.SIGTERM, leave)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 @contextmanager

@@ -5,7 +5,6 @@ They are read in the job's allocator while there is one, and otherwise in a pod 
 
 import json
 import os
-import shutil
 import sys
 import tarfile
 import tempfile
@@ -29,13 +28,15 @@ from gvm_cli.records.cluster_session import (
     is_running,
 )
 from gvm_cli.records.local_runs import write_status
-from gvm_cli.records.pod_program import OnRead
 from gvm_cli.terminal import printable
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.site import RUN_DIR, Images
 from gvm_runs.directory import RunDirectory, replacing
 from gvm_runs.inputs import ModelOrigin, RunInputs
 from gvm_runs.models import RunModels
+
+OnRead = Callable[[int], None]
+"""Gets the number of bytes that have arrived so far."""
 
 
 class NoSuchJobError(ClusterFilesError):
@@ -180,12 +181,10 @@ class JobFiles:
         return self._transfer(action, paths, destination, on_read)
 
     def _receive(self, action: str, paths: Sequence[str], destination: Path | None, on_read: OnRead) -> dict[str, int]:
-        arguments = (action, f"{RUN_DIR}/{self.name}", *paths)
-        with pod_program.running(
-            self._session, self._pod, sender, *arguments, silence_seconds=ANSWER_SECONDS, on_read=on_read
-        ) as program:
+        argv = (action, f"{RUN_DIR}/{self.name}", *paths)
+        with pod_program.running(self._session, self._pod, sender, *argv, silence_seconds=ANSWER_SECONDS) as program:
             try:
-                return _unpack(program, destination)
+                return _unpack(program, destination, on_read)
             except (tarfile.TarError, TimeoutError) as error:
                 why = program.failure(error)
                 raise ClusterFilesError(f"cannot read the files of job {self.name} in {self._pod}: {why}") from error
@@ -242,8 +241,9 @@ class JobFiles:
             return ""
 
 
-def _unpack(stream: RawIOBase, destination: Path | None) -> dict[str, int]:
+def _unpack(stream: RawIOBase, destination: Path | None, on_read: OnRead) -> dict[str, int]:
     """Write the files of `sender`'s archive, and return its list."""
+    num_bytes = 0
     with tarfile.open(fileobj=stream, mode="r|", bufsize=2**16) as archive:
         for member in archive:
             content = archive.extractfile(member) if member.isfile() and _is_inside(member.name) else None
@@ -254,7 +254,8 @@ def _unpack(stream: RawIOBase, destination: Path | None) -> dict[str, int]:
                 raise tarfile.ReadError(f"unexpected entry {member.name!r}")
             (destination / member.name).parent.mkdir(parents=True, exist_ok=True)
             with replacing(destination / member.name) as temporary, temporary.open("wb") as file:
-                shutil.copyfileobj(content, file)
+                while block := content.read(2**20):
+                    on_read(num_bytes := num_bytes + file.write(block))
     raise tarfile.ReadError("unexpected end of data")
 
 

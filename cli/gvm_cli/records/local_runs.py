@@ -84,18 +84,6 @@ def find_run(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Path | None:
     return next((run.path for run in of_job if run.find_checkpoints() or run.final_model.exists()), None)
 
 
-def choose_to_resume(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Choice:
-    """The run for `--resume`, in any phase; see `find_run`.
-
-    Raises:
-        InvalidJobError: there is none.
-    """
-    if (path := find_run(base, job=job, is_named=is_named)) is None:
-        fault = f"{base} has no run of job {job.metadata.name} with a checkpoint"
-        raise invalid_job("--resume", fault, "name the run with --run-dir, or leave out --resume to start one")
-    return choose_to_continue(path, job=job)
-
-
 def choose_to_continue(path: Path, *, job: GVMTrainingJob) -> Choice:
     """The run in this directory. It starts over if it ended before its first checkpoint.
 

@@ -9,7 +9,7 @@ import os
 import select
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from io import RawIOBase
 from types import ModuleType
@@ -17,9 +17,6 @@ from typing import IO
 
 from gvm_api import names
 from gvm_cli.records.cluster_session import ANSWER_SECONDS, ClusterSession, cause
-
-OnRead = Callable[[int], None]
-"""Gets the number of bytes that have been read so far."""
 
 _WAIT_FOR_CALLER = f"""
 import select, sys
@@ -31,13 +28,11 @@ select.select([sys.stdin], [], [], {10 * ANSWER_SECONDS})
 class PodProgram(RawIOBase):
     """The streams of a program. Only a long silence raises TimeoutError, so a file can be of any size."""
 
-    def __init__(
-        self, process: subprocess.Popen[bytes], errors: IO[bytes], silence_seconds: float, on_read: OnRead
-    ) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], errors: IO[bytes], silence_seconds: float) -> None:
         assert process.stdin is not None
         assert process.stdout is not None
-        self._process, self._errors, self._silence_seconds, self._on_read = process, errors, silence_seconds, on_read
-        self._input, self._output, self._num_read = process.stdin.fileno(), process.stdout.fileno(), 0
+        self._process, self._errors, self._silence_seconds = process, errors, silence_seconds
+        self._input, self._output = process.stdin.fileno(), process.stdout.fileno()
         os.set_blocking(self._input, False)
 
     def send(self, blocks: Iterable[bytes]) -> None:
@@ -52,10 +47,7 @@ class PodProgram(RawIOBase):
     def read(self, size: int = 2**16, /) -> bytes:
         """Up to `size` bytes of its output. Empty if it has failed."""
         self._wait([self._output], [])
-        block = os.read(self._output, size)
-        self._num_read += len(block)
-        self._on_read(self._num_read)
-        return block
+        return os.read(self._output, size)
 
     def failure(self, error: Exception) -> str:
         """Why the output is incomplete, in the words of the program or kubectl if they have any."""
@@ -71,12 +63,7 @@ class PodProgram(RawIOBase):
 
 @contextmanager
 def running(
-    session: ClusterSession,
-    pod: str,
-    module: ModuleType,
-    *arguments: str,
-    silence_seconds: float,
-    on_read: OnRead = lambda _: None,
+    session: ClusterSession, pod: str, module: ModuleType, *arguments: str, silence_seconds: float
 ) -> Iterator[PodProgram]:
     """Run the module during the block, in an allocator's pod or in one that was made from its template."""
     program = ["python", "-c", inspect.getsource(module) + _WAIT_FOR_CALLER, *arguments]
@@ -86,6 +73,6 @@ def running(
         session.kubectl(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as process,
     ):
         try:
-            yield PodProgram(process, errors, silence_seconds, on_read)
+            yield PodProgram(process, errors, silence_seconds)
         finally:
             process.kill()

@@ -1,7 +1,7 @@
 """Which samples to read: files, columns, filters and order."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
@@ -86,7 +86,7 @@ def choose(files: Mapping[int, Path], asked: str | None, *, what: str = "samples
     Raises:
         ValueError: the request has another format, or these iterations do not exist.
     """
-    available = f"{what} exist for {_format_iterations(list(files))}"
+    available = f"{what} exist for {_format_iterations(files)}"
     if asked is None:
         return dict([list(files.items())[-1]])
     if asked == "all":
@@ -101,13 +101,9 @@ def choose(files: Mapping[int, Path], asked: str | None, *, what: str = "samples
     return chosen
 
 
-def _format_iterations(iterations: Sequence[int]) -> str:
+def _format_iterations(iterations: Collection[int]) -> str:
     """Iterations in readable form, e.g. iterations 1-3, 5, 8-9."""
-    parts: list[list[int]] = []
-    for iteration in iterations:
-        if parts and iteration == parts[-1][-1] + 1:
-            parts[-1] = [parts[-1][0], iteration]
-        else:
-            parts.append([iteration])
-    text = ", ".join("-".join(map(str, part)) for part in parts)
-    return f"iteration{'' if len(iterations) == 1 else 's'} {text}"
+    firsts = [iteration for iteration in iterations if iteration - 1 not in iterations]
+    lasts = [iteration for iteration in iterations if iteration + 1 not in iterations]
+    spans = (str(first) if first == last else f"{first}-{last}" for first, last in zip(firsts, lasts, strict=True))
+    return f"iteration{'' if len(iterations) == 1 else 's'} {', '.join(spans)}"

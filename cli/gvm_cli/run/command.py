@@ -27,12 +27,11 @@ from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import SAME_COMMAND, LocalRun, RunFailedError
 from gvm_cli.run.page_address import recall_address, remember_address
 from gvm_cli.run.results import closing_rows, closing_table, resume_command
-from gvm_cli.run.resuming import check_goes_on, check_same_inputs, recorded_prompts, schedule_warnings
+from gvm_cli.run.resuming import check_length, check_same_inputs, recorded_prompts
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, fail, invalid_job, new_console, warn
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_runs.adjustments import asking_for, is_adjustable, limit_warnings
-from gvm_runs.continuation import length_obstacle
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.summary import unchanged_message
 from gvm_runs.inputs import pins_of_run
@@ -78,10 +77,13 @@ def run(
         raise invalid_job("--resume", "cannot be combined with --new", "remove one of them")
 
     def choose(job: GVMTrainingJob) -> local_runs.Choice:
-        base = run_dir or Path("runs") / job.metadata.name
-        if resume:
-            return local_runs.choose_to_resume(base, job=job, is_named=run_dir is not None)
-        return local_runs.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+        base, is_named = run_dir or Path("runs") / job.metadata.name, run_dir is not None
+        if not resume:
+            return local_runs.choose(base, job=job, fresh=new, is_named=is_named)
+        if (path := local_runs.find_run(base, job=job, is_named=is_named)) is None:
+            fault = f"{base} has no run of job {job.metadata.name} with a checkpoint"
+            raise invalid_job("--resume", fault, "name the run with --run-dir, or leave out --resume to start one")
+        return local_runs.choose_to_continue(path, job=job)
 
     try:
         job, warnings = read_here(file, overrides, may_have_run=True)
@@ -150,11 +152,15 @@ def run_job(
             _check_checkpoints(job, chosen.path)
             before = files.read_job().spec
             job = asking_for(job, (change.field for change in differences(before, job.spec)))
-            warnings += [*_check_length(job, files), *limit_warnings(job.spec, before)]
+            warnings += [*check_length(job, files), *limit_warnings(job.spec, before)]
         warn([*warnings, *remarks])
         again = SAME_COMMAND if is_repeatable and not is_new else plain_resume(files)
+        console = new_console(stderr=as_json)
+        display = Display(
+            console=console, run_dir=chosen.path, spec=job.spec, quiet=quiet, as_json=as_json, printed_warnings=remarks
+        )
         with recording_request(job, files):
-            _execute(job, chosen, again=again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
+            _execute(job, chosen, display=display, again=again)
 
 
 def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:
@@ -168,18 +174,6 @@ def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:
         raise InvalidJobError([SpecProblem.of(error)]) from error
 
 
-def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[SpecProblem]:
-    """Check that a run that succeeded can go on, and return the warnings about its new length."""
-    if rewind := due_rewind(job, run):
-        if error := length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint"):
-            raise InvalidJobError([error.problem])
-        return schedule_warnings(job.spec, run.read_job().spec, iteration=rewind.iteration)
-    if local_runs.read_status(run.path).has_finished:
-        check_goes_on(job.spec, run)
-    checkpoints = run.find_checkpoints()
-    return schedule_warnings(job.spec, run.read_job().spec, iteration=max(checkpoints)) if checkpoints else []
-
-
 def _kept_warning(kept: list[Change], run_dir: Path) -> SpecProblem:
     values = ", ".join(f"{each.field.removeprefix('spec.')}: {as_in_job(each.before, quotes=False)}" for each in kept)
     return SpecProblem(
@@ -187,19 +181,8 @@ def _kept_warning(kept: list[Change], run_dir: Path) -> SpecProblem:
     )
 
 
-def _execute(
-    job: GVMTrainingJob,
-    chosen: local_runs.Choice,
-    *,
-    again: str,
-    quiet: bool,
-    as_json: bool,
-    printed_warnings: list[SpecProblem],
-) -> None:
-    console, run_dir, files = new_console(stderr=as_json), chosen.path, RunDirectory(chosen.path)
-    display = Display(
-        console=console, run_dir=run_dir, spec=job.spec, quiet=quiet, as_json=as_json, printed_warnings=printed_warnings
-    )
+def _execute(job: GVMTrainingJob, chosen: local_runs.Choice, *, display: Display, again: str) -> None:
+    console, run_dir, files = display.console, chosen.path, RunDirectory(chosen.path)
     former_address = recall_address(run_dir) if chosen.resumes else None
     local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show, again=again, former_address=former_address)
     try:
@@ -207,7 +190,7 @@ def _execute(
     except OSError as error:
         warn([f"the live page will have another address after gvm resume, because it cannot be stored: {error}"])
     end_on_signals(local)
-    if not quiet:
+    if not display.quiet:
         verb, hint = ("resuming", "; use gvm run --new to start a new run") if chosen.resumes else ("starting", "")
         console.print(f"{verb} {job.metadata.name} in {run_dir}{chosen.why}; logs in {files.logs}{hint}")
         if rewind := due_rewind(job, files):

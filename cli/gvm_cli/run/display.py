@@ -1,5 +1,6 @@
 """The output of `gvm run`: one line per iteration, and a progress bar or plain progress."""
 
+import os
 import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
@@ -12,6 +13,7 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
+from gvm_api.env import NOT_READY
 from gvm_api.errors import SpecProblem
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress as LearnerProgress
@@ -20,7 +22,6 @@ from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
 from gvm_api.wording import compact, counted
 from gvm_cli.records.figures import duration
-from gvm_cli.run.startup import startup_step
 from gvm_cli.terminal import printable
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.summary import iteration_warnings, summary_line
@@ -33,6 +34,8 @@ _REMINDER_SECONDS = 30.0
 _LOG_COLUMNS = 125
 """Width of a line of progress in a file or pipe."""
 _BAR_COLUMNS = 12
+_SYNC = "sending the weights to vLLM"
+_TAIL_BYTES = 1024
 
 
 @dataclass(kw_only=True, slots=True)
@@ -219,3 +222,27 @@ def _join_within_width(width: int, texts: Sequence[str]) -> str:
 def _loading_message(spec: JobSpec) -> str:
     servers = counted(spec.rollout.replicas, "vLLM server")
     return f"loading {spec.model.path} into the learner and {servers}\nreading prompts from {spec.dataset.paths}"
+
+
+def startup_step(progress: LearnerProgress | None, learner_log: Path, *, is_colocated: bool) -> str:
+    """For example: starting, step 2 of 3: waiting for vLLM to load the model."""
+    steps = ["loading the model and the prompts", "waiting for vLLM to load the model"]
+    if is_colocated:  # the servers load first, and then make room
+        steps = ["loading the model into vLLM, then into the learner"]
+    if progress is not None and progress.stage == "reading images":
+        number, text = 1, f"reading a data set's images, {progress.stage_fraction or 0:.0%}"
+    elif progress is not None and progress.max_iterations and (progress.stage or progress.phase != "Starting"):
+        number, text = len(steps) + 1, "restoring the checkpoint" if progress.stage == "resuming" else _SYNC
+    else:
+        number = len(steps) if NOT_READY.encode() in _last_line(learner_log) else 1
+        text = steps[number - 1]
+    return f"starting, step {number} of {len(steps) + 1}: {text}"
+
+
+def _last_line(log: Path) -> bytes:
+    try:
+        with log.open("rb") as file:
+            file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
+            return file.read().rstrip().rpartition(b"\n")[2]
+    except FileNotFoundError:
+        return b""

@@ -45,21 +45,13 @@ class Layout:
             termination_log=str(RunDirectory(run_dir).termination_log.absolute()),
         )
         containers = manifests.main_containers(manifests.children(job, self.site, token=self._token))
-        self._gpus = self._shared_gpus(rollouts, learners)
+        self._gpus = gpus.assign_gpus(job.spec, rollouts, learners)
         self.commands: dict[str, tuple[list[str], dict[str, str]]] = {}
         """Command and environment by name of the process."""
         for name in (*self.servers, *learners):
             container = containers[name.partition("-")[0]]
             command = [*container["command"], *container.get("args", [])]
             self.commands[name] = (command, self._environment(name, container))
-
-    def _shared_gpus(self, rollouts: list[str], learners: list[str]) -> dict[str, str]:
-        """CUDA_VISIBLE_DEVICES by name of the process."""
-        spec, visible = self._job.spec, gpus.visible_gpus()
-        wanted = dict.fromkeys(rollouts, spec.rollout.resources.num_gpus)
-        if spec.rollout.shares_gpus:
-            return gpus.in_common(wanted, learners[0], visible)
-        return gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
 
     def _environment(self, name: str, container: dict[str, Any]) -> dict[str, str]:
         """A container's `env`. References to the job's own Secret are resolved; others only exist in a cluster."""

@@ -4,6 +4,8 @@ Starts the processes of a `Layout`, and owns their restarts and deadlines. A `St
 """
 
 import contextlib
+import os
+import tempfile
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -18,15 +20,14 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_api.wording import counted
 from gvm_cli.records import local_runs
-from gvm_cli.run import ports, processes, temporary
+from gvm_cli.run import ports, processes
 from gvm_cli.run.layout import Layout
-from gvm_cli.run.learner_reports import LearnerReports
 from gvm_cli.run.page_address import PageAddress, take_address
 from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
-from gvm_cli.run.status_file import StatusFile
+from gvm_cli.run.status_file import LearnerReports, StatusFile
 from gvm_cli.terminal import invalid_job
-from gvm_host.temporary import TemporaryFolder
+from gvm_host.temporary import TemporaryFolder, delete_abandoned
 from gvm_operator.decision.observed import saved_report_in
 from gvm_operator.decision.reports import with_saved_figures
 from gvm_runs.directory import RunDirectory
@@ -35,6 +36,9 @@ from gvm_runs.rewind import due_rewind
 SAME_COMMAND = "the same command"
 _POLL_SECONDS = 0.5
 _MEMORY_EVERY_SECONDS = 15.0
+_FIRST_LEARNER = f"{names.LEARNER}-0"
+_LONGEST_BASE = 50
+"""Bytes. The path of a Unix socket is limited to 107, and has the names of the run's folder and a UUID after it."""
 
 
 class RunFailedError(RuntimeError):
@@ -116,18 +120,23 @@ class LocalRun:
             InvalidJobError: the learner cannot use the job's model, data or reward.
         """
         local_runs.write_job(self.run_dir, self.job)
-        warning = self._clear_up()
+        warning = ""
+        try:
+            processes.end_recorded(self._files.processes)  # those of a killed run
+        except ValueError as error:
+            warning = str(error)
         # Of the learner's nodes, only the first one serves metrics.
-        serving = {name: self._layout.ports[name] for name in (*self._restarts, f"{names.LEARNER}-0")}
+        serving = {name: self._layout.ports[name] for name in (*self._restarts, _FIRST_LEARNER)}
         local_runs.write_targets(self.run_dir, self.job, serving)
         before, recorded_job = local_runs.read_status(self.run_dir), self._files.job.read_bytes()
         self._restarts_before = before.restarts
         self._status.begin(before, warning)
         try:
             Path(self._layout.site.termination_log).unlink(missing_ok=True)
-            self._make_temporary_folder()
+            self._temporary = temporary_folder()
             for name in self._layout.commands:
-                self._check_port(name)
+                if taken := self._taken_port(name):
+                    raise RunFailedError(taken, name)
             self._await_gang()
             for name in self._layout.commands:
                 self._start(name)
@@ -159,9 +168,7 @@ class LocalRun:
 
     def _suspend(self) -> None:
         """Give the learner time to save the last finished iteration, and record where the run will resume."""
-        was_training = (
-            self._status.current.phase == "Running" and self._files.metrics.exists()
-        )  # a trial has no records
+        was_training = self._status.current.phase == "Running" and self._files.metrics.exists()  # a trial has none
         self._status.update(phase="Suspended", message=self.interrupted_message())
         if was_training:
             waiting = f"saving a checkpoint; another Ctrl-C skips that, and the run would {self._files.resumption()}"
@@ -180,29 +187,14 @@ class LocalRun:
     def _learners(self) -> list[Process]:
         return [process for name, process in self.running.items() if name.startswith(names.LEARNER)]
 
-    def _clear_up(self) -> str:
-        """Clean up after killed runs. Returns a warning if that is not possible."""
-        try:
-            processes.end_recorded(self._files.processes)
-        except ValueError as error:
-            return str(error)
-        finally:
-            temporary.delete_abandoned()
-        return ""
-
-    def _make_temporary_folder(self) -> None:
-        try:
-            self._temporary = temporary.make()
-        except OSError as error:
-            raise RunFailedError(f"TMPDIR: cannot create a directory there ({error}); choose another place") from error
-
-    def _check_port(self, name: str) -> None:
-        """Raise RunFailedError if one of the process's ports is taken, because others already know the address."""
-        port_names = [name, "weights", "rendezvous"] if name == f"{names.LEARNER}-0" else [name]
+    def _taken_port(self, name: str) -> str:
+        """What to say if one of the process's ports is taken. It cannot move, because others know the address."""
+        port_names = [name, "weights", "rendezvous"] if name == _FIRST_LEARNER else [name]
         for port in (self._layout.ports[key] for key in port_names):
             if not ports.is_free(port):
                 fix = f"stop that, or run {self.again} again to resume with other ports"
-                raise RunFailedError(f"{name}: port {port} is used by another program; {fix}", name)
+                return f"{name}: port {port} is used by another program; {fix}"
+        return ""
 
     def _await_gang(self) -> None:
         """Ignore reports of earlier gangs from now on."""
@@ -241,7 +233,7 @@ class LocalRun:
         since = progress.silent_since if progress is not None else None
         if seconds is not None and since is not None and time.time() - since >= seconds and not self._gang.is_waiting:
             reason = f"the learner has not reported for runPolicy.restartAfterSilenceSeconds ({seconds})"
-            self._end_gang(self.running[f"{names.LEARNER}-0"], reason)
+            self._end_gang(self.running[_FIRST_LEARNER], reason)
 
     def _end_gang(self, process: Process, reason: str) -> None:
         """One failure ends the whole gang, which starts again after a pause."""
@@ -260,17 +252,14 @@ class LocalRun:
         """Restart servers that may wait for the rest of the weights forever, as NCCL does if the sender has died."""
         if self.job.spec.weight_sync.backend != "nccl":
             return
-        servers = [name for name in self._restarts if name.startswith(names.ROLLOUT)]
-        servers = [name for name in servers if not self._restarts[name].is_waiting]
+        servers = [name for name, each in self._restarts.items() if name != names.ALLOCATOR and not each.is_waiting]
         processes.stop([self.running[name] for name in servers])
         for name in servers:
             self._start(name)
 
     def _start_gang_again(self) -> None:
-        try:
-            self._check_port(f"{names.LEARNER}-0")
-        except RunFailedError as error:
-            self._status.update(message=f"{error}; restarting in {self._gang.note_end():.0f} s")
+        if taken := self._taken_port(_FIRST_LEARNER):
+            self._status.update(message=f"{taken}; restarting in {self._gang.note_end():.0f} s")
             return
         Path(self._layout.site.termination_log).unlink(missing_ok=True)  # the next gang writes its own message
         for process in self._learners():
@@ -307,18 +296,13 @@ class LocalRun:
         for name, restarts in self._restarts.items():
             process = self.running[name]
             if restarts.is_due:
-                self._start_again(name)
+                if taken := self._taken_port(name):
+                    self._start_later(name, taken)
+                else:
+                    self._start(name)
             elif process.exit_code is not None and not restarts.is_waiting:
                 processes.stop([process])  # its child processes may still be running
                 self._start_later(name, process.end_in_words())
-
-    def _start_again(self, name: str) -> None:
-        try:
-            self._check_port(name)
-        except RunFailedError as error:
-            self._start_later(name, str(error))
-        else:
-            self._start(name)
 
     def _start_later(self, name: str, reason: str) -> None:
         pause = self._restarts[name].note_end()
@@ -371,6 +355,17 @@ class LocalRun:
             stack.callback(stop, others)
             stack.callback(self._status.note_stopped, names.LEARNER)  # while the allocator can still tell an open page
             stop(learners)  # first, so that the learner does not notice that its servers are gone
+
+
+def temporary_folder() -> TemporaryFolder:
+    """A folder for a run's sockets, downloaded weights and launch logs. Those of killed runs are deleted first."""
+    prefix, usual = "gvm-run-", Path(tempfile.gettempdir())
+    base = usual if len(os.fsencode(usual)) <= _LONGEST_BASE or not Path("/tmp").is_dir() else Path("/tmp")
+    delete_abandoned(prefix, base)
+    try:
+        return TemporaryFolder(prefix, base)
+    except OSError as error:
+        raise RunFailedError(f"TMPDIR: cannot create a directory there ({error}); choose another place") from error
 
 
 def _remove(path: Path) -> None:

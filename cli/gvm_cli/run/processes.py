@@ -11,7 +11,7 @@ import subprocess
 import sys
 import sysconfig
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,7 +19,6 @@ import psutil
 from pydantic import ValidationError
 
 from gvm_cli.records.process_record import Member, Record, is_running
-from gvm_cli.run import shared_memory
 from gvm_host.parent_end import end_with_this_process
 from gvm_host.root_cause import is_consequence, last_line, root_cause
 from gvm_runs.directory import replace_file
@@ -27,6 +26,7 @@ from gvm_runs.directory import replace_file
 _VARIABLE = re.compile(r"\$(\$?)\(([\w.-]+)\)")
 _LOG_TAIL_BYTES = 65536
 _KILL_SECONDS = 5.0
+_SHARED_MEMORY = Path("/dev/shm")
 
 
 @dataclass(kw_only=True, slots=True)
@@ -62,7 +62,7 @@ class Process:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     members |= {member, *member.children(recursive=True)}
         self._members = members
-        self.segments |= shared_memory.segments_used_by(members)
+        self.segments |= segments_used_by(members)
         return members
 
     def _session(self) -> set[psutil.Process]:
@@ -171,7 +171,7 @@ def stop(
         for process in processes:
             process.signal_group(signal.SIGKILL)
             process.popen.wait()
-        shared_memory.remove_unused(segment for process in processes for segment in process.segments)
+        _remove_unused(segment for process in processes for segment in process.segments)
 
 
 def _kill(members: Iterable[psutil.Process]) -> None:
@@ -243,6 +243,36 @@ def end_recorded(path: Path) -> int:
                 left |= {process, *process.children(recursive=True)}
     left.discard(this_process)
     _kill(left)
-    shared_memory.remove_unused(recorded.segments)
+    _remove_unused(recorded.segments)
     path.unlink()
     return len(left)
+
+
+def segments_used_by(members: Iterable[psutil.Process]) -> set[str]:
+    """Paths of the user's segments of shared memory that these processes have mapped."""
+    return {path for member in members for path in _mapped_segments(member.pid) if _is_ours(Path(path))}
+
+
+def _remove_unused(paths: Iterable[str]) -> None:
+    """Remove the segments of shared memory that killed processes have left, except those that another has mapped."""
+    left = {path for path in paths if Path(path).parent == _SHARED_MEMORY and _is_ours(Path(path))}
+    if left:
+        left -= {path for pid in psutil.pids() for path in _mapped_segments(pid)}
+    for path in left:
+        with contextlib.suppress(OSError):
+            Path(path).unlink()
+
+
+def _is_ours(path: Path) -> bool:
+    with contextlib.suppress(OSError):
+        return path.stat().st_uid == os.getuid()
+    return False
+
+
+def _mapped_segments(pid: int) -> Iterator[str]:
+    """Mapped segments that still have a name."""
+    with contextlib.suppress(OSError), Path(f"/proc/{pid}/maps").open(encoding="utf-8", errors="replace") as maps:
+        for line in maps:
+            _, separator, name = line.rstrip("\n").partition(f" {_SHARED_MEMORY}/")
+            if separator and not name.endswith(" (deleted)"):
+                yield f"{_SHARED_MEMORY}/{name}"

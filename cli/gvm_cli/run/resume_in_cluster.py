@@ -9,21 +9,22 @@ from collections.abc import Callable
 
 import typer
 
-from gvm_api import names, yaml_format
+from gvm_api import env, names, yaml_format
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_file.overrides import with_larger_micro_batch
 from gvm_api.job_file.resolution import check_server_length
 from gvm_api.job_models import SCHEME
-from gvm_api.load import InvalidJobError, validate_job, with_overrides
+from gvm_api.load import InvalidJobError, stored_job, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import COLLAPSED, TERMINAL, JobStatus
 from gvm_cli.cluster_job import connection, create_job, no_such_job
+from gvm_cli.records.cluster_session import ClusterFilesError
+from gvm_cli.records.job_files import JobFiles
 from gvm_cli.records.local_runs import changes
-from gvm_cli.run import going_back_in_cluster
-from gvm_cli.run.going_back import deleting_later
+from gvm_cli.run.going_back import after_asking, deleting_later
 from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, fail, invalid_job, warn
@@ -31,13 +32,14 @@ from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
 from gvm_operator.decision import lost_fields
+from gvm_operator.decision.observed import CLAIM, is_active
 from gvm_runs.adjustments import changes_scores, is_adjustable, limit_warnings, requests_for
 from gvm_runs.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
-from gvm_runs.rewind import Rewind
+from gvm_runs.rewind import ANNOTATION, Rewind, is_untaken
 
 _WAIT_SECONDS = 60.0
-_CLAIM = "PersistentVolumeClaim"
 _VOLUME_FIELDS = ("existing_claim", "volume", "size", "storage_class_name", "access_modes")
+_REFUSED = env.INVALID_INPUT.removesuffix(": ")
 
 
 @exit_on_problems()
@@ -56,14 +58,14 @@ def resume(
             if (old := cluster.find(KIND, namespace, name)) is None:
                 raise ClusterError(404, "NotFound", no_such_job(cluster, name, namespace))
             has_volume = _has_volume(cluster, old)
-            accepted = going_back_in_cluster.without_refused_request(old)
+            accepted = _without_refused_request(old)
             may_stop = rewind is not None or deletes_abandoned
             new, job = _successor(accepted, overrides or [], has_volume=has_volume, rewind=rewind, may_stop=may_stop)
             _check_admission(cluster, new)
             if rewind is not None:
-                new = going_back_in_cluster.with_request(new, going_back_in_cluster.checked(rewind, job))
+                new = _with_request(new, _confirmed(rewind, job))
             elif deletes_abandoned:
-                new = going_back_in_cluster.with_request(new, deleting_later(job))
+                new = _with_request(new, deleting_later(job))
             if read_status(old).phase not in TERMINAL:
                 _stop(cluster, job)
             if has_volume and _has_own_claim(job):
@@ -95,7 +97,7 @@ def _has_volume(cluster: Cluster, job: Manifest) -> bool:
     name, storage = job["metadata"]["name"], job["spec"].get("storage") or {}
     if storage.get("existingClaim") or storage.get("volume"):
         return True
-    exists = cluster.find(_CLAIM, job["metadata"]["namespace"], names.run_claim(name)) is not None
+    exists = cluster.find(CLAIM, job["metadata"]["namespace"], names.run_claim(name)) is not None
     if not exists and read_status(job).progress.iteration and not storage.get("mirror"):
         problem = f"{name}: its claim {names.run_claim(name)} was deleted, so the run cannot continue"
         raise ValueError(f"{problem}; delete the job, and create it again to start anew")
@@ -123,13 +125,12 @@ def _successor(
         raise invalid_job(", ".join(lost), "lost in a rollback of the operator", "upgrade it again")
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
-    same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
-    same = upgraded_manifest(same)
-    before = validate_job(same, is_recorded=True)
+    same = upgraded_manifest({"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]})
+    before, status = validate_job(same, is_recorded=True), read_status(old)
     retained = ["storage.claimRetentionPolicy=Retain"] if has_volume and _has_own_claim(before) else []
-    unsuspended = ["suspend=false"] if before.spec.suspend and read_status(old).phase not in TERMINAL else []
+    unsuspended = ["suspend=false"] if before.spec.suspend and status.phase not in TERMINAL else []
     new, raised = with_larger_micro_batch(with_overrides(same, [*unsuspended, *overrides, *retained]), overrides)
-    job, status = validate_job(new), read_status(old)
+    job = validate_job(new)
     refuse_unknown_keys(job)
     adjusted = [change.field for change in changes(job, before) if is_adjustable(change.field)]
     # The old job may have had the value already, and have been refused for it.
@@ -144,13 +145,8 @@ def _successor(
     if error := _obstacle(job, before, status, rewind):
         raise InvalidJobError([error.problem])
     iteration = status.progress.iteration if rewind is None else rewind.iteration
-    warn(
-        [
-            *raised,
-            *schedule_warnings(job.spec, before.spec, iteration=iteration),
-            *limit_warnings(job.spec, before.spec),
-        ]
-    )
+    warn([*raised, *schedule_warnings(job.spec, before.spec, iteration=iteration)])
+    warn(limit_warnings(job.spec, before.spec))
     return new, job
 
 
@@ -215,7 +211,7 @@ def _stop(cluster: Cluster, job: GVMTrainingJob) -> None:
         if read_status(cluster.get(KIND, namespace, name)).phase not in ("Suspended", *TERMINAL):
             return False
         pods = [pod for pod in cluster.list("Pod").items if learner.items() <= pod["metadata"]["labels"].items()]
-        return all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods)
+        return not any(map(is_active, pods))
 
     typer.echo(f"stopping {name}", err=True)
     cluster.patch(KIND, namespace, name, {"spec": {"suspend": True}})
@@ -228,7 +224,7 @@ def _retain_claim(cluster: Cluster, job: GVMTrainingJob) -> None:
     name, namespace = job.metadata.name, job.metadata.namespace
 
     def is_released() -> bool:
-        claim = cluster.get(_CLAIM, namespace, names.run_claim(name))["metadata"]
+        claim = cluster.get(CLAIM, namespace, names.run_claim(name))["metadata"]
         if "deletionTimestamp" in claim:
             raise ValueError(f"{name}: its claim {claim['name']} is being deleted, so the run cannot continue")
         return not claim.get("ownerReferences")
@@ -273,3 +269,52 @@ def _wait(is_done: Callable[[], bool], otherwise: str, seconds: float | None = N
         if time.monotonic() > deadline:
             raise TimeoutError(otherwise)
         time.sleep(0.5)
+
+
+def _confirmed(rewind: Rewind, job: GVMTrainingJob) -> Rewind:
+    """The request as the user has confirmed it.
+
+    Raises:
+        SpecError: the run has no such checkpoint.
+    """
+    sizes, free_bytes, fix = {}, 0, "the learner refuses the request if the checkpoint is missing"
+    try:
+        with JobFiles(job.metadata.name, job.metadata.namespace) as files, files.models() as models:
+            checkpoints = {} if models is None else models.run.find_checkpoints()
+            if models is not None and job.spec.storage.mirror is None:
+                rewind.check(checkpoints)
+            elif rewind.iteration not in (0, *checkpoints):  # the mirror may have it, or the volume cannot be read yet
+                warn([SpecProblem("--iteration", f"iteration {rewind.iteration} was not found on the volume", fix)])
+            if checkpoints:
+                sizes, free_bytes = files.find(["checkpoints", "abandoned"]), files.free_bytes()
+    except ClusterFilesError as error:  # e.g. the user may edit jobs, but not run commands in pods
+        warn([SpecProblem("--iteration", f"the checkpoint and the free space cannot be checked ({error})", fix)])
+    return after_asking(rewind, job.spec, sizes, free_bytes)
+
+
+def _with_request(manifest: Manifest, rewind: Rewind | None) -> Manifest:
+    """The job with this request instead of any earlier one."""
+    others = {key: text for key, text in (manifest["metadata"].get("annotations") or {}).items() if key != ANNOTATION}
+    request = {} if rewind is None else {ANNOTATION: rewind.model_dump_json()}
+    return manifest | {"metadata": manifest["metadata"] | {"annotations": others | request}}
+
+
+def _without_refused_request(manifest: Manifest) -> Manifest:
+    """The job as it was before a request that its learner has refused, with the learning rate that it had then."""
+    status = read_status(manifest)
+    is_refused = status.phase == "Failed" and any(condition.reason == _REFUSED for condition in status.conditions)
+    if not is_refused or status.progress.iteration or ANNOTATION not in (manifest["metadata"].get("annotations") or {}):
+        return manifest
+    job, recorded = stored_job(manifest), None
+    dropped = "the learner has refused to go back, so that request is dropped"
+    try:
+        with JobFiles(job.metadata.name, job.metadata.namespace) as files, files.models() as models:
+            recorded = None if models is None else models.run.read_job()
+    except ClusterFilesError as error:
+        dropped += f"; the run's earlier learning rate cannot be read ({error})"
+    if recorded is not None and not is_untaken(job, recorded):
+        return manifest
+    rate = (recorded or job).spec.learner.learning_rate
+    warn([f"{dropped}; unless you set another, learner.learningRate is {rate:g}"])
+    spec = with_overrides(manifest, [f"learner.learningRate={rate:.17e}"])["spec"]
+    return _with_request(manifest | {"spec": spec}, None if recorded is None else Rewind.of(recorded))

@@ -9,13 +9,14 @@ from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS
-from gvm_cli.records.local_runs import changes, check_same_job, job_to_resume
+from gvm_cli.records.local_runs import changes, check_same_job, job_to_resume, read_status
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import base_of
 from gvm_runs.adjustments import LEARNING_RATE, changes_scores, is_adjustable
-from gvm_runs.continuation import history_to_resume, obstacle
+from gvm_runs.continuation import history_to_resume, length_obstacle, obstacle
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import ModelInput, RunInputs
+from gvm_runs.rewind import due_rewind
 from gvm_trainer.engine.learning_rate import learning_rate
 
 
@@ -74,18 +75,23 @@ def recorded_prompts(job: GVMTrainingJob, run: RunDirectory) -> str:
     return recorded.training if fields <= {"spec.dataset.path"} else ""
 
 
-def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
-    """Refuse to resume a run that succeeded, if it would end again without training.
+def check_length(job: GVMTrainingJob, run: RunDirectory) -> list[SpecProblem]:
+    """Refuse to continue a run that would end without training, and return the warnings about its new length.
 
     Raises:
         InvalidJobError: it has reached maxIterations, or an early stop still holds.
     """
-    # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
-    has_code = (inputs := RunInputs.read(run.path)) is not None and bool(inputs.code)
-    if has_code or changes_scores(spec, run.read_job().spec):
-        spec = with_value(spec, "evaluation.stop", None)
-    if error := obstacle(spec, run, None, name=str(run.path)):
+    spec, before, iteration, error = job.spec, run.read_job().spec, max(run.find_checkpoints(), default=None), None
+    if rewind := due_rewind(job, run):
+        iteration, error = rewind.iteration, length_obstacle(spec, iteration=rewind.iteration, name="that checkpoint")
+    elif read_status(run.path).has_finished:
+        # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
+        has_code = (inputs := RunInputs.read(run.path)) is not None and bool(inputs.code)
+        judged = with_value(spec, "evaluation.stop", None) if has_code or changes_scores(spec, before) else spec
+        error = obstacle(judged, run, None, name=str(run.path))
+    if error:
         raise InvalidJobError([error.problem])
+    return [] if iteration is None else schedule_warnings(spec, before, iteration=iteration)
 
 
 def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list[SpecProblem]:
@@ -95,12 +101,9 @@ def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list
     old, new = (learning_rate(version, num_updates=position, position=position) for version in (before, spec))
     if old == new or iteration >= spec.algorithm.max_iterations:
         return []
-    return [
-        SpecProblem(
-            "spec.learner.learningRateSchedule",
-            f"{spec.learner.learning_rate_schedule} now ends after iteration "
-            f"{spec.algorithm.max_iterations} instead of {before.algorithm.max_iterations}, so the learning rate jumps "
-            f"from {old:.3g} to {new:.3g}; "
-            "the result will differ from that of a run that had this length from the start",
-        )
-    ]
+    reason = (
+        f"{spec.learner.learning_rate_schedule} now ends after iteration {spec.algorithm.max_iterations} instead of "
+        f"{before.algorithm.max_iterations}, so the learning rate jumps from {old:.3g} to {new:.3g}; the result will "
+        "differ from that of a run that had this length from the start"
+    )
+    return [SpecProblem("spec.learner.learningRateSchedule", reason)]

@@ -5,11 +5,10 @@ from typing import Annotated
 import typer
 
 from gvm_api.load import load_with_warnings
-from gvm_api.wording import counted
 from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.records.cluster_session import exit_on_transfer_errors
-from gvm_cli.terminal import printable, progress
-from gvm_cli.upload.copying import extra_warning, upload_code
+from gvm_cli.terminal import tell
+from gvm_cli.upload.copying import upload_code
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 
 
@@ -34,12 +33,8 @@ def upload(
     """
     job, _ = load_with_warnings(file, overrides or ())
     refuse_unknown_keys(job)
-    with exit_on_transfer_errors(), progress("uploading") as on_progress:
-        uploaded = upload_code(job, namespace, size=size, deletes=delete, on_progress=on_progress)
-    deleted = f", {len(uploaded.deleted)} deleted" if uploaded.deleted else ""
-    typer.echo(
-        f"uploaded {counted(uploaded.num_files, 'file')} ({uploaded.num_bytes / 1e6:,.1f} MB) "
-        f"to claim {uploaded.claim}; {uploaded.num_unchanged} unchanged{deleted}"
-    )
-    if uploaded.extra:
-        typer.echo(f"gvm: {printable(extra_warning(uploaded, '--delete'))}", err=True)
+    with exit_on_transfer_errors():
+        summary, remark = upload_code(job, namespace, size=size, deletes=delete)
+    typer.echo(summary)
+    if remark:
+        tell(f"gvm: {remark}; --delete removes them")

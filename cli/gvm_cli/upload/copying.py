@@ -5,9 +5,8 @@ Like rsync, it skips files whose size and time are unchanged, so an upload that 
 
 import json
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import ExitStack
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,6 +17,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.wording import counted
 from gvm_cli.records import pod_program, reader_pod
 from gvm_cli.records.cluster_session import ANSWER_SECONDS, ClusterFilesError, ClusterSession
+from gvm_cli.terminal import progress
 from gvm_cli.upload import receiver
 from gvm_cli.upload.folder import files_in, stream
 from gvm_cli.upload.waiting_job import suspended_during_upload
@@ -29,30 +29,10 @@ _SILENCE_SECONDS = 10 * ANSWER_SECONDS
 """How long the pod may accept nothing, e.g. while it flushes a large file."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class UploadResult:
-    """What an upload has done."""
+def upload_code(job: GVMTrainingJob, namespace: str | None, *, size: str | None, deletes: bool) -> tuple[str, str]:
+    """Upload the folder with a progress bar, and create the claim if it does not exist. The job need not exist either.
 
-    claim: str
-    num_files: int
-    num_bytes: int
-    num_unchanged: int
-    deleted: tuple[str, ...]
-    extra: tuple[str, ...]
-    """Files that stay on the claim, although the folder does not have them."""
-
-
-def upload_code(
-    job: GVMTrainingJob,
-    namespace: str | None,
-    *,
-    size: str | None,
-    deletes: bool,
-    on_progress: Callable[[int, int], None],
-) -> UploadResult:
-    """Upload the folder, and create the claim if it does not exist. The job need not exist either.
-
-    The arguments are those of `gvm_client.upload`. `on_progress` gets the bytes that were sent, and their total.
+    The arguments are those of `gvm_client.upload`. Returns a summary, and a remark if the claim keeps other files.
 
     Raises:
         ValueError: the job names no claim, or the folder cannot be read.
@@ -67,6 +47,7 @@ def upload_code(
         )
     own_namespace = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
     with ClusterSession(namespace or own_namespace) as session, ExitStack() as stack:
+        on_progress = stack.enter_context(progress("uploading"))
         job, images = reader_pod.as_operator_would_run(job, session)
         claim = session.get("PersistentVolumeClaim", name)
         stack.enter_context(suspended_during_upload(session, job.metadata.name, claim=name, is_new=claim is None))
@@ -87,22 +68,11 @@ def upload_code(
             )
         if changed or deleted:
             _run(session, pod, "receive", stream(changed, deleted, on_progress))
-    return UploadResult(
-        claim=name,
-        num_files=len(changed),
-        num_bytes=num_bytes,
-        num_unchanged=len(files) - len(changed),
-        deleted=tuple(deleted),
-        extra=() if deletes else tuple(extra),
-    )
-
-
-def extra_warning(uploaded: UploadResult, option: str) -> str:
-    """What to say about files that only the claim has. `option` is how the caller would delete them."""
-    return (
-        f"claim {uploaded.claim} also has {counted(len(uploaded.extra), 'file')} that the folder does not, such as "
-        f"{uploaded.extra[0]}; {option} removes them"
-    )
+    summary = f"uploaded {counted(len(changed), 'file')} ({num_bytes / 1e6:,.1f} MB) to claim {name}; "
+    summary += f"{len(files) - len(changed)} unchanged" + (f", {len(deleted)} deleted" if deleted else "")
+    if deletes or not extra:
+        return summary, ""
+    return summary, f"claim {name} also has {counted(len(extra), 'file')} that the folder does not, such as {extra[0]}"
 
 
 def _folder_and_claim(job: GVMTrainingJob) -> tuple[Path, str]:

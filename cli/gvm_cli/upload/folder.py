@@ -19,7 +19,7 @@ class File:
     """Relative to the folder."""
     size: int
     mtime_ns: int
-    is_executable: bool
+    mode: int
 
 
 def files_in(folder: Path) -> list[File]:
@@ -32,10 +32,8 @@ def files_in(folder: Path) -> list[File]:
     def walk(path: Path, above: tuple[Path, ...]) -> Iterator[File]:
         info = path.stat()
         if stat.S_ISREG(info.st_mode):
-            relative, is_executable = path.relative_to(folder).as_posix(), bool(info.st_mode & stat.S_IXUSR)
-            yield File(
-                source=path, path=relative, size=info.st_size, mtime_ns=info.st_mtime_ns, is_executable=is_executable
-            )
+            relative, mode = path.relative_to(folder).as_posix(), 0o755 if info.st_mode & stat.S_IXUSR else 0o644
+            yield File(source=path, path=relative, size=info.st_size, mtime_ns=info.st_mtime_ns, mode=mode)
         elif stat.S_ISDIR(info.st_mode):
             if (real := path.resolve()) in above:
                 raise ValueError(f"{path}: is a link to a folder that contains it; remove the link")
@@ -58,8 +56,7 @@ def stream(files: Sequence[File], deleted: Sequence[str], on_progress: Callable[
     done, total = 0, sum(file.size for file in files)
     yield from (_line({"path": path}) for path in deleted)  # first, to make room
     for file in files:
-        mode = 0o755 if file.is_executable else 0o644
-        yield _line({"path": file.path, "size": file.size, "mtime": file.mtime_ns, "mode": mode})
+        yield _line({"path": file.path, "size": file.size, "mtime": file.mtime_ns, "mode": file.mode})
         digest, left = hashlib.sha256(), file.size
         try:
             with file.source.open("rb") as content:

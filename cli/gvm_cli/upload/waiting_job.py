@@ -10,7 +10,8 @@ from contextlib import contextmanager
 
 from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
-from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession, Manifest
+from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession
+from gvm_operator.decision.observed import read_status
 
 _ANNOTATION = "gvm.rlhflow.dev/waits-for-upload"
 """Names the claim, so that repeating an interrupted upload starts the job."""
@@ -26,7 +27,7 @@ def suspended_during_upload(session: ClusterSession, name: str, *, claim: str, i
     _patch(session, name, waits_for=claim)
     sys.stderr.write(f"gvm: job {name} is suspended until an upload to claim {claim} is complete\n")
     deadline = time.monotonic() + _STOP_SECONDS
-    while (job := session.get(KIND, name)) and _phase(job) not in ("Suspended", *TERMINAL):
+    while (job := session.get(KIND, name)) and read_status(job).phase not in ("Suspended", *TERMINAL):
         if time.monotonic() > deadline:
             raise ClusterFilesError(f"job {name} did not stop in {_STOP_SECONDS:g} s; see gvm status, and upload again")
         time.sleep(1)
@@ -41,16 +42,12 @@ def _waits_for(session: ClusterSession, name: str, claim: str, *, is_new: bool) 
     except ClusterFilesError as error:  # an upload with its own image needs neither the operator nor access to jobs
         sys.stderr.write(f"gvm: cannot check whether job {name} waits for this upload: {error}\n")
         return False
-    if job is None or _phase(job) in TERMINAL:
+    if job is None or read_status(job).phase in TERMINAL:
         return False
     if job["metadata"].get("annotations", {}).get(_ANNOTATION) == claim:
         return True
     mounted = job["spec"].get("code", {}).get("volume", {}).get("persistentVolumeClaim", {}).get("claimName")
     return is_new and mounted == claim and not job["spec"].get("suspend")
-
-
-def _phase(job: Manifest) -> str:
-    return str(job.get("status", {}).get("phase"))
 
 
 def _patch(session: ClusterSession, name: str, *, waits_for: str | None) -> None:

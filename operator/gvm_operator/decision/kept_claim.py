@@ -1,7 +1,7 @@
-"""What a job gets from a claim that exists: the claim's own settings, and a note of its run's. Pure.
+"""The claim that is created for a job: what a job gets from one that exists, and whether it outlives the job. Pure.
 
-The note is for a job that is created again, because the run's own record is on the volume, which only its pods can
-read. It has no prompts, arguments or keys.
+It has a note of the run's settings for a job that is created again, because the run's own record is on the volume,
+which only its pods can read. The note has no prompts, arguments or keys.
 """
 
 import json
@@ -17,10 +17,14 @@ from gvm_api.job_file.lost_settings import OF_THE_OPERATOR
 from gvm_api.load import validate_job
 from gvm_api.paths import with_default
 from gvm_api.spec import GVMTrainingJob
-from gvm_operator.children import placement
-from gvm_operator.children.labels import SETTINGS_ANNOTATION
+from gvm_api.status import ClaimRetention
+from gvm_operator.children import manifests, placement
+from gvm_operator.children.labels import INSTANCE_LABEL, SETTINGS_ANNOTATION
 from gvm_operator.children.merge import overlaid
+from gvm_operator.children.site import cluster_site
+from gvm_operator.decision import migrations
 from gvm_operator.decision.actions import Action, Patch
+from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import CLAIM, Manifest, Observed, is_leaving
 
 NOTED = (
@@ -34,7 +38,7 @@ NOTED = (
 
 def claim_of(observed: Observed, job: GVMTrainingJob) -> Manifest | None:
     """The claim that was created for a job of this name, if it exists and this job uses it."""
-    claim, storage = observed.child(CLAIM, names.run_claim(job.metadata.name)), job.spec.storage
+    claim, storage = _claim(observed), job.spec.storage
     return None if claim is None or is_leaving(claim) or storage.existing_claim or storage.volume else claim
 
 
@@ -97,10 +101,7 @@ def note_update(observed: Observed, job: GVMTrainingJob) -> list[Action]:
         return []
     stated = job.spec.model_dump(mode="json", include=_noted_attributes(), exclude_unset=True, exclude_none=True)
     note = json.dumps({name: section for name, section in stated.items() if section}, sort_keys=True)
-    if note == _note_on(claim):
-        return []
-    change = {"metadata": {"annotations": {SETTINGS_ANNOTATION: note}}}
-    return [Patch(kind=CLAIM, name=claim["metadata"]["name"], change=change)]
+    return [] if note == _note_on(claim) else _annotate(claim, {SETTINGS_ANNOTATION: note})
 
 
 def recorded_job(observed: Observed, job: GVMTrainingJob) -> GVMTrainingJob | None:
@@ -131,3 +132,63 @@ def _noted_attributes() -> dict[str, Any]:
 
 def _note_on(claim: Manifest) -> str:
     return str((claim["metadata"].get("annotations") or {}).get(SETTINGS_ANNOTATION, "{}"))
+
+
+def retention(observed: Observed) -> ClaimRetention:
+    """What deleting the job does to its claim.
+
+    A claim without an owner never gets one: it may be from an earlier job, or the user has taken it away.
+    """
+    if (observed.job["spec"].get("storage") or {}).get("claimRetentionPolicy") != "Delete":
+        return "Retain"
+    if migrations.is_deletion_filled_in(observed):
+        return "RetainedByUpgrade"
+    claim = _claim(observed)
+    return "Delete" if claim is None or claim["metadata"].get("ownerReferences") else "Retain"
+
+
+def owner_update(observed: Observed, job: GVMTrainingJob | None, operator: Operator) -> list[Action]:
+    """Release a claim that is to outlive its job, in any phase, and even if the job's spec cannot be used."""
+    owners = _owners_after_retaining(observed)
+    if owners is None:
+        return []
+    annotations = _reader_annotation(job, operator) if job is not None else {}
+    metadata = {"ownerReferences": owners or None, "labels": {INSTANCE_LABEL: None}, "annotations": annotations}
+    return [Patch(kind=CLAIM, name=names.run_claim(observed.name), change={"metadata": metadata})]
+
+
+def awaits_release(observed: Observed) -> bool:
+    """Whether a claim that is to be retained would still be deleted with the job."""
+    return _owners_after_retaining(observed) is not None
+
+
+def reader_update(observed: Observed, job: GVMTrainingJob, operator: Operator) -> list[Action]:
+    """Keep a retained claim's note on how to mount it current. Placement only changes while the job has no pods."""
+    claim = claim_of(observed, job)
+    if claim is None or claim["metadata"].get("ownerReferences") or observed.status.phase == "Running":
+        return []
+    return _annotate(claim, _reader_annotation(job, operator))
+
+
+def _annotate(claim: Manifest, annotations: dict[str, str]) -> list[Action]:
+    if annotations.items() <= (claim["metadata"].get("annotations") or {}).items():
+        return []
+    return [Patch(kind=CLAIM, name=claim["metadata"]["name"], change={"metadata": {"annotations": annotations}})]
+
+
+def _reader_annotation(job: GVMTrainingJob, operator: Operator) -> dict[str, str]:
+    return manifests.reader_annotation(operator.job_defaults.applied_to(job), cluster_site(job, operator.images))
+
+
+def _claim(observed: Observed) -> Manifest | None:
+    return observed.child(CLAIM, names.run_claim(observed.name))
+
+
+def _owners_after_retaining(observed: Observed) -> list[Manifest] | None:
+    """The other owners of a claim that the job owns although it is to be retained. Otherwise None."""
+    claim = _claim(observed)
+    if claim is None or retention(observed) == "Delete":
+        return None
+    owners = claim["metadata"].get("ownerReferences") or ()
+    others = [owner for owner in owners if owner["uid"] != observed.job["metadata"]["uid"]]
+    return others if len(others) < len(owners) else None

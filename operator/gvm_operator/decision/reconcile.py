@@ -18,7 +18,6 @@ from gvm_operator.decision import (
     kept_claim,
     lost_fields,
     nodes,
-    retention,
     running,
     server_release,
     source_models,
@@ -61,9 +60,9 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     status = with_health(observed, decision.status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = job_status.with_images(status, job, operator.images)
-    remembered = {"claim_retention": retention.in_effect(observed), "converted_fields": fields_to_convert(observed)}
+    remembered = {"claim_retention": kept_claim.retention(observed), "converted_fields": fields_to_convert(observed)}
     status = status.model_copy(update=remembered)
-    retaining = retention.owner_update(observed, job, operator)
+    retaining = kept_claim.owner_update(observed, job, operator)
     retaining += kept_claim.note_update(observed, job) if job is not None else []
     releasing = server_release.actions(observed, job, decision.actions) if job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
@@ -121,7 +120,7 @@ def _with_records(
     if operator.job_defaults_problem:
         return replace(decision, status=status)
     recording = job_defaults.record_actions(observed, job, operator.job_defaults)
-    recording += retention.reader_update(observed, job, operator)
+    recording += kept_claim.reader_update(observed, job, operator)
     return replace(decision, actions=(*recording, *decision.actions), status=status)
 
 

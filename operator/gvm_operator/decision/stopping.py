@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 
 from gvm_api import names
 from gvm_api.spec import KIND, GVMTrainingJob
-from gvm_operator.decision import chains, job_status, retention
+from gvm_operator.decision import chains, job_status, kept_claim
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import SETTLE, Action, Delete, ReconcileResult, deletions
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, time_of
@@ -68,7 +68,7 @@ def after_the_end(observed: Observed, job: GVMTrainingJob | None) -> ReconcileRe
         return ReconcileResult(status=job_status.with_pod_counts(observed))
     expires_at = _expiry(observed, job)
     if expires_at is not None and expires_at <= observed.now:
-        if retention.is_pending(observed):
+        if kept_claim.awaits_release(observed):
             return ReconcileResult(status=observed.status, requeue_at=observed.now + SETTLE)
         deletion = Delete(kind=KIND, name=job.metadata.name, uid=observed.job["metadata"]["uid"])
         return ReconcileResult(actions=(deletion,), status=observed.status)

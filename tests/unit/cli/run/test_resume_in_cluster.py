@@ -15,7 +15,7 @@ from gvm_api.progress import Progress
 from gvm_api.status import JobStatus
 from gvm_cli.main import app
 from gvm_cli.records.cluster_session import ClusterFilesError
-from gvm_cli.run import going_back, going_back_in_cluster, resume_in_cluster
+from gvm_cli.run import going_back, resume_in_cluster
 from gvm_runs.adjustments import ANNOTATIONS, is_asked_for
 from gvm_runs.directory import RunDirectory
 from gvm_runs.models import RunModels
@@ -56,7 +56,7 @@ def ended(monkeypatch, evaluation, progress, tmp_path):
         find=lambda _: {"checkpoints/iteration-000001/weights": 2**30},
         free_bytes=lambda: 2**20,
     )
-    monkeypatch.setattr(going_back_in_cluster, "JobFiles", lambda *_: nullcontext(files))
+    monkeypatch.setattr(resume_in_cluster, "JobFiles", lambda *_: nullcontext(files))
     return cluster, operator
 
 
@@ -175,7 +175,7 @@ def test_a_user_who_may_not_read_the_volume_can_still_go_back(ended, monkeypatch
     def forbidden(*_):
         raise ClusterFilesError("pods is forbidden")
 
-    monkeypatch.setattr(going_back_in_cluster, "JobFiles", forbidden)
+    monkeypatch.setattr(resume_in_cluster, "JobFiles", forbidden)
     result = go_back("--iteration=1")
     assert (result.exit_code, "cannot be checked (pods is forbidden)" in result.stderr) == (0, True)
 

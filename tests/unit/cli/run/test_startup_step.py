@@ -1,7 +1,7 @@
 """A learner that has reported on its images is not yet sending weights."""
 
 from gvm_api.progress import Progress
-from gvm_cli.run.startup import startup_step
+from gvm_cli.run.display import startup_step
 
 
 def test_reading_images_and_the_wait_after_it_are_named(tmp_path) -> None:

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from gvm_cli.run import temporary
+from gvm_cli.run.local import temporary_folder
 
 KILLED = """
 import os, sys
 from pathlib import Path
-from gvm_cli.run import temporary
-folder = temporary.make()
+from gvm_cli.run.local import temporary_folder
+folder = temporary_folder()
 path = Path(folder.name)
 (path / "weights").mkdir()
 (path / "weights" / "shard").write_text("much")
@@ -32,7 +32,7 @@ def base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_a_folder_and_what_is_in_it_are_removed(base: Path) -> None:
-    folder = temporary.make()
+    folder = temporary_folder()
     path = Path(folder.name)
     assert path.parent == base
     assert path.stat().st_mode & 0o777 == 0o700
@@ -51,10 +51,10 @@ def test_folders_of_killed_runs_are_removed_and_those_of_live_runs_are_kept(base
     killed = subprocess.run(command, env={"TMPDIR": str(base), "PYTHONPATH": ":".join(sys.path)}, capture_output=True)
     left = Path(killed.stdout.decode().strip())
     assert left.parent == base
-    mine, new = temporary.make(), base / "gvm-run-not-locked-yet"
+    mine, new = temporary_folder(), base / "gvm-run-not-locked-yet"
     (Path(mine.name) / "weights").mkdir()
     new.mkdir()
-    temporary.delete_abandoned()
+    temporary_folder().cleanup()
     assert sorted(base.iterdir()) == sorted([Path(mine.name), new])
     assert (kept / "file").exists(), "links are not followed"
     mine.cleanup()
@@ -66,5 +66,5 @@ def test_sockets_fit_though_the_system_s_folder_has_a_long_path(
     long = tmp_path / ("x" * 60)
     long.mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(long))
-    with temporary.make() as folder:
+    with temporary_folder() as folder:
         assert len(f"{folder}/0efc0f9c-867e-408a-90b7-57170ded1610") <= 90
