@@ -126,7 +126,9 @@ class LearnerReports:
 
     def status_changes(self, progress: Progress, status: JobStatus) -> dict[str, Any]:
         """The fields of the status that follow from a report. Each message is passed on once."""
-        changes: dict[str, Any] = {"progress": figures(status, progress)}
+        changes: dict[str, Any] = {}
+        if progress.phase != "Starting":  # there are no figures yet, so the old ones are kept
+            changes["progress"] = figures(status, progress, progress.max_iterations)
         was_silent, self._is_silent = self._is_silent, progress.silent_since is not None
         message = progress.message if progress.silent_since is None else self._silence(progress.silent_since)
         if message != self._last_message and (message or was_silent):

@@ -228,7 +228,7 @@ def test_only_files_inside_the_destination_are_written(tmp_path, name, kind):
     with tarfile.open(fileobj=content, mode="w") as archive:
         archive.addfile(entry)
     with pytest.raises(tarfile.ReadError, match="unexpected entry"):
-        job_files._unpack(io.BytesIO(content.getvalue()), tmp_path / "copy")
+        job_files._unpack(io.BytesIO(content.getvalue()), tmp_path / "copy", lambda _: None)
     assert list(tmp_path.iterdir()) == []
 
 
