@@ -6,22 +6,17 @@ from typing import Literal
 
 import numpy as np
 
-from gvm_allocator.allocation.arrays import FloatArray, IntArray
+from gvm_allocator.allocation.arrays import IntArray
 from gvm_allocator.allocation.estimates.accept_rates import accept_rates
 from gvm_allocator.allocation.estimates.gradient_norms import grad_norms
 from gvm_allocator.allocation.estimates.observations import Observations
+from gvm_allocator.allocation.two_stage.coefficients import PromptStatistics
 from gvm_api.spec import AllocationSpec
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Belief:
+class Belief(PromptStatistics):
     """Estimates for a plan: m prompts in the requested order."""
-
-    accept_rate: FloatArray
-    """p_i, shape (m,)."""
-
-    grad_norm: FloatArray
-    """G_i, shape (m,)."""
 
     num_observed: IntArray
     """Number of judged samples behind p_i, shape (m,)."""

@@ -9,7 +9,7 @@ from gvm_allocator.allocation.apportion import apportion
 from gvm_allocator.allocation.arrays import IntArray
 from gvm_allocator.allocation.estimates.observations import Observations
 from gvm_allocator.allocation.two_stage.beliefs import believe, believe_pilot
-from gvm_allocator.allocation.two_stage.coefficients import COEFFICIENTS, PromptStatistics, TwoStageSettings
+from gvm_allocator.allocation.two_stage.coefficients import COEFFICIENTS, TwoStageSettings
 from gvm_allocator.allocation.two_stage.reference import reference_sizes
 from gvm_allocator.allocation.two_stage.variance import predicted_variance
 from gvm_api.spec import AllocationSpec
@@ -42,9 +42,8 @@ def make_plan(allocation: AllocationSpec, observations: Observations, request: P
             gradient_source=request.gradient_source,
         )
         floor, cap = allocation.min_samples, allocation.max_samples
-        statistics = PromptStatistics(accept_rate=belief.accept_rate, grad_norm=belief.grad_norm)
         settings = TwoStageSettings(alpha=allocation.alpha, beta=allocation.beta)
-        coefficients = COEFFICIENTS[allocation.policy](statistics, settings)
+        coefficients = COEFFICIENTS[allocation.policy](belief, settings)
         # Pooled pilot samples count: the variance depends on all of a prompt's samples, not only on the new ones.
         total = request.budget + int(pooled.sum())
         sizes = apportion(coefficients, total, floor=pooled + floor, cap=pooled + cap) - pooled

@@ -19,13 +19,7 @@ def reference_sizes(
     largest residuals if samples are missing, otherwise those with the smallest. The reference leaves the order of equal
     residuals to numpy's unstable sort; here the earlier prompt comes first.
 
-    Args:
-        accept_rates: p̂_i, shape (m,).
-        grad_norms: Ĝ_i, shape (m,).
-        budget: N, samples.
-
-    Returns:
-        Sizes, shape (m,), 0 where p̂ = 0 or Ĝ = 0.
+    p̂, Ĝ and the sizes have the shape (m,). A size is 0 where p̂ = 0 or Ĝ = 0.
 
     Raises:
         ValueError: all scores are 0, where the reference divides by zero.
