@@ -15,7 +15,7 @@ from fastapi.routing import APIRoute
 from prometheus_client import CONTENT_TYPE_LATEST
 from pydantic import BaseModel
 
-from gvm_allocator.live.page import Page
+from gvm_allocator.live.page import page_routes
 from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.live.run_routes import run_routes
 from gvm_allocator.service.bearer import Bearer
@@ -23,8 +23,7 @@ from gvm_allocator.service.body_limit import BodyLimit, LimitedRequest
 from gvm_allocator.service.challenges import CHALLENGE_HEADER, Challenges
 from gvm_allocator.service.jobs import Jobs, NotFoundError, UnknownJobError
 from gvm_allocator.service.ledger import ConflictError
-from gvm_allocator.service.metrics import Metrics
-from gvm_allocator.service.request_times import RequestTimes
+from gvm_allocator.service.metrics import Metrics, RequestTimes
 from gvm_allocator.service.store import FullError, Store
 from gvm_api.base import Contract
 from gvm_api.load import spec_error
@@ -84,18 +83,18 @@ def create_app(
         title="GVM allocator", version="1", redirect_slashes=False, strict_content_type=False, lifespan=_many_threads
     )
     jobs, metrics = Jobs(store), Metrics(namespace)
-    for job in jobs.names():  # from before a restart: their learners do not register again
+    for job in store.names():  # from before a restart: their learners do not register again
         metrics.register_job(job)
         metrics.set_known_prompts(job, jobs.num_known(job))
     app.add_middleware(
         BodyLimit, max_bytes=lambda path: max_body_bytes * (_SNAPSHOT if path.endswith("/snapshot") else 1)
     )
-    app.add_middleware(RequestTimes, record=metrics.count_request)  # outermost, to measure rejected requests too
+    app.add_middleware(RequestTimes, metrics=metrics)  # outermost, to measure rejected requests too
     app.include_router(_job_routes(jobs, metrics, bearer))
     app.include_router(run_routes(jobs, None if run_dir is None else RunRecord(run_dir), bearer))
     app.include_router(_for_servers(run_dir, bearer))
-    app.include_router(_probes(jobs, metrics, challenges))
-    app.include_router(_page())
+    app.include_router(_probes(store, metrics, challenges))
+    app.include_router(page_routes())
     app.add_exception_handler(RequestValidationError, _invalid)
     for error, status in _STATUSES.items():
         app.add_exception_handler(error, _refusal(status))
@@ -228,7 +227,7 @@ def _for_servers(run_dir: Path | None, bearer: Bearer) -> APIRouter:
     return router
 
 
-def _probes(jobs: Jobs, metrics: Metrics, challenges: Challenges) -> APIRouter:
+def _probes(store: Store, metrics: Metrics, challenges: Challenges) -> APIRouter:
     router = APIRouter()
 
     @router.get("/healthz")
@@ -239,29 +238,13 @@ def _probes(jobs: Jobs, metrics: Metrics, challenges: Challenges) -> APIRouter:
     @router.get("/readyz")
     def readyz() -> PlainTextResponse:
         """Check that the database responds."""
-        jobs.ping()
+        store.ping()
         return PlainTextResponse("ok")
 
     @router.get("/metrics")
     def exposition() -> Response:
         """Read the metrics in Prometheus' text format."""
         return Response(metrics.render(), media_type=CONTENT_TYPE_LATEST)
-
-    return router
-
-
-def _page() -> APIRouter:
-    router, page = APIRouter(), Page()
-
-    @router.get("/")
-    def live_page(request: Request) -> Response:
-        """Get the live page's HTML, which contains no data."""
-        return page.answer(request)
-
-    @router.get("/plotly-{version}.js")
-    def plotly(request: Request, version: str) -> Response:
-        """Get the script that draws the live page's charts."""
-        return page.script(request, f"plotly-{version}.js")
 
     return router
 

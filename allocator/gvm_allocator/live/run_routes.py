@@ -40,7 +40,7 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
     def names() -> JobList:
         """List the jobs that the token gives access to."""
         recorded = None if record is None else record.job
-        return JobList(jobs=tuple(sorted({*jobs.names(), *([recorded] if recorded else [])})))
+        return JobList(jobs=tuple(sorted({*jobs.store.names(), *([recorded] if recorded else [])})))
 
     @router.get("/{job}/run", response_model=RunView)
     def run(
@@ -100,7 +100,7 @@ def _answer(request: Request, versioned: tuple[str, bytes] | None, missing: str)
 
 def _view(jobs: Jobs, record: RunRecord | None, job: str) -> RunView:
     """What the allocator knows about a job, with the settings in its record. Raises NotFoundError if it is unknown."""
-    if record is not None and record.job == job and job not in jobs.names():
+    if record is not None and record.job == job and job not in jobs.store.names():
         progress, age = Progress(phase="Starting"), None
     else:
         progress, age = jobs.progress(job), jobs.progress_age_seconds(job)
@@ -115,7 +115,7 @@ def _view(jobs: Jobs, record: RunRecord | None, job: str) -> RunView:
 
 
 def _registered_facts(jobs: Jobs, job: str) -> RunFacts:
-    if (allocation := jobs.allocation(job)) is None:
+    if (allocation := jobs.store.load_allocation(job)) is None:
         return RunFacts()
     return RunFacts(
         policy=allocation.policy, traits=policy_traits(allocation), samples_per_prompt=allocation.samples_per_prompt

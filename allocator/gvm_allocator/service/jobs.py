@@ -61,27 +61,12 @@ class Jobs:
     """
 
     def __init__(self, store: Store) -> None:
-        self._store = store
+        self.store = store
+        """For the reads that must not wait for the lock, such as those of the live page."""
         self._states: dict[str, JobState] = {}
         self._started = _Moment(time.monotonic(), time.time())
         self._reported: dict[str, _Moment] = {}
         self._lock = threading.RLock()
-
-    def ping(self) -> None:
-        """Check that the database responds, even while a change is being processed.
-
-        Raises:
-            sqlite3.Error: it does not respond.
-        """
-        self._store.ping()
-
-    def names(self) -> list[str]:
-        """Every registered job. Like every read for the live page, this does not wait for the lock."""
-        return self._store.names()
-
-    def allocation(self, name: str) -> AllocationSpec | None:
-        """A job's allocation settings. None if it is not registered."""
-        return self._store.load_allocation(name)
 
     def num_known(self, name: str) -> int:
         """Number of prompts that have been visited."""
@@ -95,12 +80,12 @@ class Jobs:
             ValueError: the policy does not exist here, or does not fit the other settings or the algorithm.
         """
         with self._lock:
-            state = self._states.pop(name, None) or self._store.load(name)
+            state = self._states.pop(name, None) or self.store.load(name)
             check_policy(allocation, family or (state.family if state else None))
             ledger = Ledger() if state is None else state.ledger
             if state is not None:
                 ledger.follow(state.allocation, allocation)
-            self._store.save_allocation(name, allocation, ledger.totals, family)
+            self.store.save_allocation(name, allocation, ledger.totals, family)
 
     def observe(self, name: str, request: ObserveRequest) -> ObserveResponse:
         """Record results, once."""
@@ -179,14 +164,14 @@ class Jobs:
         state = restore_snapshot(snapshot)
         with self._lock:
             self._states.pop(name, None)
-            self._store.replace(name, state)
+            self.store.replace(name, state)
 
     def forget(self, name: str) -> None:
         """Delete a job with all its results, if it exists."""
         with self._lock:
             self._states.pop(name, None)
             self._reported.pop(name, None)
-            self._store.delete(name)
+            self.store.delete(name)
 
     def known(self, name: str, ids: Sequence[str]) -> list[PromptPosterior]:
         """Estimates for those prompts that have been visited."""
@@ -196,9 +181,9 @@ class Jobs:
 
     def progress(self, name: str) -> Progress:
         """The learner's latest report, with `silent_since` set if later reports are overdue."""
-        if self._store.load_allocation(name) is None:
+        if self.store.load_allocation(name) is None:
             raise UnknownJobError(name)
-        progress = self._store.load_progress(name) or Progress(phase="Starting")
+        progress = self.store.load_progress(name) or Progress(phase="Starting")
         reported = self._reported.get(name, self._started)  # a learner may have frozen before this process started
         if progress.phase != "Running" or time.monotonic() - reported.monotonic < SILENCE_SECONDS:
             return progress
@@ -208,7 +193,7 @@ class Jobs:
         """Store the learner's report."""
         with self._lock:
             self._state(name)
-            self._store.save_progress(name, progress)
+            self.store.save_progress(name, progress)
             self._reported[name] = _Moment(time.monotonic(), time.time())
 
     def progress_age_seconds(self, name: str) -> float | None:
@@ -220,10 +205,10 @@ class Jobs:
         self, name: str, state: JobState, kind: Kind, request: Mutation, answer: str, changed: list[str]
     ) -> None:
         entry = state.ledger.record(kind, request, answer)
-        self._store.save_mutation(name, state, entry, changed)
+        self.store.save_mutation(name, state, entry, changed)
 
     def _state(self, name: str) -> JobState:
-        state = self._states.get(name) or self._store.load(name)
+        state = self._states.get(name) or self.store.load(name)
         if state is None:
             raise UnknownJobError(name)
         self._states[name] = state

@@ -4,11 +4,16 @@ The routes make sure that a repeated request is not counted again. The learner e
 how samples were divided between stages.
 """
 
+import time
 from typing import get_args
+
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from gvm_api.wire import ObserveRequest, Plan, Rules
 from gvm_metrics.allocator import ALLOCATOR
 from gvm_metrics.registry import Registry
+
+_METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 
 
 class Metrics:
@@ -56,3 +61,34 @@ class Metrics:
     def count_request(self, method: str, route: str, code: int, seconds: float) -> None:
         """Count a request that was answered with `code` after `seconds`."""
         self._registry.observe("gvm_allocator_request_seconds", [seconds], self._namespace, method, route, str(code))
+
+
+class RequestTimes:
+    """ASGI middleware that counts a request when its response is complete, or when it has failed.
+
+    Labels are bounded: unknown routes and unusual methods are `other`.
+    """
+
+    def __init__(self, app: ASGIApp, metrics: Metrics) -> None:
+        self._app = app
+        self._metrics = metrics
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one connection."""
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
+            return
+        started, code = time.perf_counter(), 500  # if the request fails before the response starts
+
+        async def note(message: Message) -> None:
+            nonlocal code
+            if message["type"] == "http.response.start":
+                code = message["status"]
+            await send(message)
+
+        try:
+            await self._app(scope, receive, note)
+        finally:
+            method = scope["method"] if scope["method"] in _METHODS else "other"
+            route = getattr(scope.get("route"), "path", "other")  # as declared, such as /v1/jobs/{job}/plans
+            self._metrics.count_request(method, route, code, time.perf_counter() - started)

@@ -134,14 +134,11 @@ class Store:
     def save_mutation(self, name: str, state: JobState, entry: Entry, changed: list[str]) -> None:
         """Write a change, the totals and the affected prompts in one transaction."""
         with self._transaction():
-            self._insert_entries(name, [entry])
+            self._write(name, state, [entry], changed)
             self._db.execute(
                 "DELETE FROM mutations WHERE job = ? AND iteration < ?", [name, state.ledger.oldest_open_iteration]
             )
             self._update_job(name, "totals", state.ledger.totals.model_dump_json())
-            self._upsert_prompts(name, state.posterior, changed)
-            if entry.kind == "observation":  # nothing else changes the models
-                self._update_job(name, "models", json.dumps(state.posterior.models()))
 
     def replace(self, name: str, state: JobState) -> None:
         """Replace everything stored for the job except its progress, in one transaction."""
@@ -149,9 +146,7 @@ class Store:
             self._db.execute("DELETE FROM mutations WHERE job = ?", [name])
             self._db.execute("DELETE FROM prompts WHERE job = ?", [name])
             self.save_allocation(name, state.allocation, state.ledger.totals, state.family)
-            self._insert_entries(name, state.ledger.entries)
-            self._upsert_prompts(name, state.posterior, state.posterior.ids)
-            self._update_job(name, "models", json.dumps(state.posterior.models()))
+            self._write(name, state, state.ledger.entries, state.posterior.ids)
 
     def delete(self, name: str) -> None:
         """Delete a job and everything stored for it, in one transaction."""
@@ -171,19 +166,19 @@ class Store:
     def _update_job(self, name: str, column: str, text: str) -> None:
         self._db.execute(f"UPDATE jobs SET {column} = ? WHERE name = ?", [text, name])
 
-    def _insert_entries(self, name: str, entries: list[Entry]) -> None:
+    def _write(self, name: str, state: JobState, entries: list[Entry], ids: list[str]) -> None:
+        """Write these changes and prompts, and the fitted models."""
         self._db.executemany(
             "INSERT INTO mutations (job, kind, iteration, block, key, digest, answer) VALUES (?, ?, ?, ?, ?, ?, ?)",
             [(name, *entry) for entry in entries],
         )
-
-    def _upsert_prompts(self, name: str, posterior: Posterior, ids: list[str]) -> None:
         marks = ", ".join("?" * (3 + len(COLUMNS)))
-        rows = zip(posterior.positions(ids), ids, posterior.rows(ids), strict=True)
+        rows = zip(state.posterior.positions(ids), ids, state.posterior.rows(ids), strict=True)
         self._db.executemany(
             f"REPLACE INTO prompts (job, position, id, {', '.join(COLUMNS)}) VALUES ({marks})",
             [(name, position, prompt_id, *row) for position, prompt_id, row in rows],
         )
+        self._update_job(name, "models", json.dumps(state.posterior.models()))
 
     def _prepare(self) -> None:
         try:

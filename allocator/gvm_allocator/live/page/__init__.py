@@ -15,12 +15,13 @@ import importlib.util
 import json
 import re
 import threading
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from importlib import resources
 from importlib.resources.abc import Traversable
 from pathlib import Path
+from typing import NamedTuple
 
-from fastapi import Request, Response
+from fastapi import APIRouter, Request, Response
 
 from gvm_allocator.live.answers import accepts_gzip, has_content
 from gvm_runs.display.charts import CHARTS, PLAN_CHARTS, REWARDS
@@ -45,76 +46,50 @@ SCRIPTS = (
 """In this order, because scripts use those before them."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Document:
-    """What browsers load for the page."""
+class File(NamedTuple):
+    """Something that browsers load, compressed with gzip."""
 
-    html: bytes
-    """Compressed with gzip."""
-
-    etag: str
-    """ETag of the HTML, including its quotes."""
-
-    policy: str
-    """Content-Security-Policy."""
-
-    plotly: bytes
-    """plotly.js, compressed with gzip."""
-
-    plotly_name: str
-    """Name in its address, which changes with its content."""
-
-
-class Page:
-    """Serves the page. The document is assembled at the first request, so that the allocator starts quickly."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._document: Document | None = None
+    content: bytes
+    media_type: str
+    headers: dict[str, str]
 
     def answer(self, request: Request) -> Response:
-        """The HTML, or 304 if the browser already has it."""
-        document = self._cached_document()
-        headers = {
-            "Cache-Control": "no-cache",
-            "Content-Security-Policy": document.policy,
-            "Cross-Origin-Opener-Policy": "same-origin",
-            "ETag": document.etag,
-            "Referrer-Policy": "no-referrer",
-            "Vary": "Accept-Encoding",
-            "X-Content-Type-Options": "nosniff",
-        }
-        if has_content(request, document.etag):
+        """The content, or 304 if the browser already has it."""
+        headers = self.headers | {"Vary": "Accept-Encoding", "X-Content-Type-Options": "nosniff"}
+        if "ETag" in headers and has_content(request, headers["ETag"]):
             return Response(status_code=304, headers=headers)
-        return _gzip_response(request, document.html, "text/html", headers)
+        if accepts_gzip(request):
+            return Response(self.content, media_type=self.media_type, headers=headers | {"Content-Encoding": "gzip"})
+        return Response(gzip.decompress(self.content), media_type=self.media_type, headers=headers)
 
-    def script(self, request: Request, name: str) -> Response:
-        """plotly.js, which browsers may keep for a year, or 404 if `name` is that of another version."""
-        document = self._cached_document()
-        if name != document.plotly_name:
+
+def page_routes() -> APIRouter:
+    """Serves the page. It is assembled at the first request, so that the allocator starts quickly."""
+    router, lock, files = APIRouter(), threading.Lock(), dict[str, File]()
+
+    def answer(request: Request, name: str) -> Response:
+        with lock:
+            if not files:
+                files.update(assemble())
+        if name not in files:
             return Response("not this version of plotly.js; reload the page", status_code=404, media_type="text/plain")
-        headers = {
-            "Cache-Control": "public, max-age=31536000, immutable",
-            "Vary": "Accept-Encoding",
-            "X-Content-Type-Options": "nosniff",
-        }
-        return _gzip_response(request, document.plotly, "text/javascript", headers)
+        return files[name].answer(request)
 
-    def _cached_document(self) -> Document:
-        with self._lock:
-            if self._document is None:
-                self._document = assemble()
-        return self._document
+    @router.get("/")
+    def live_page(request: Request) -> Response:
+        """Get the live page's HTML, which contains no data."""
+        return answer(request, "index.html")
 
+    @router.get("/plotly-{version}.js")
+    def plotly(request: Request, version: str) -> Response:
+        """Get the script that draws the live page's charts."""
+        return answer(request, f"plotly-{version}.js")
 
-def _gzip_response(request: Request, content: bytes, media_type: str, headers: dict[str, str]) -> Response:
-    if accepts_gzip(request):
-        return Response(content, media_type=media_type, headers={**headers, "Content-Encoding": "gzip"})
-    return Response(gzip.decompress(content), media_type=media_type, headers=headers)
+    return router
 
 
-def assemble() -> Document:
-    """Assemble the document: 0.1 MB of HTML and 4.8 MB of plotly.js, or a third of that compressed."""
+def assemble() -> dict[str, File]:
+    """0.1 MB of HTML and 4.8 MB of plotly.js, whose name changes with its content so that browsers may keep it."""
     folder = resources.files(__name__)
     plotly = _text(_plotly())
     plotly_name = f"plotly-{hashlib.sha256(plotly.encode()).hexdigest()[:16]}.js"
@@ -142,13 +117,18 @@ def assemble() -> Document:
     parts["plotly"] = plotly_name
     parts["reserved"] = "".join(f'<template id="{name}"></template>' for name in _plotly_style_ids(plotly))
     html = re.sub(r"\{\{(\w+)\}\}", lambda match: parts[match[1]], _text(folder / "index.html")).encode()
-    return Document(
-        html=gzip.compress(html, 9, mtime=0),
-        etag=f'"{hashlib.sha256(html).hexdigest()[:32]}"',
-        policy=_policy(script=parts["script"], style=parts["style"]),
-        plotly=gzip.compress(plotly.encode(), 9, mtime=0),
-        plotly_name=plotly_name,
-    )
+    headers = {
+        "Cache-Control": "no-cache",
+        "Content-Security-Policy": _policy(script=parts["script"], style=parts["style"]),
+        "Cross-Origin-Opener-Policy": "same-origin",
+        "ETag": f'"{hashlib.sha256(html).hexdigest()[:32]}"',
+        "Referrer-Policy": "no-referrer",
+    }
+    for_a_year = {"Cache-Control": "public, max-age=31536000, immutable"}
+    return {
+        "index.html": File(gzip.compress(html, 9, mtime=0), "text/html", headers),
+        plotly_name: File(gzip.compress(plotly.encode(), 9, mtime=0), "text/javascript", for_a_year),
+    }
 
 
 def _plotly() -> Path:

@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from gvm_allocator.live import page
-from gvm_allocator.live.page import Document, assemble
+from gvm_allocator.live.page import File, assemble
 from gvm_cli.drawing import plots
 
+Document = dict[str, File]
 FOLDER = Path(page.__file__).parent
 
 
@@ -24,11 +25,15 @@ def document() -> Document:
 
 @pytest.fixture(scope="module")
 def html(document: Document) -> str:
-    return gzip.decompress(document.html).decode()
+    return gzip.decompress(document["index.html"].content).decode()
+
+
+def policy(document: Document) -> str:
+    return document["index.html"].headers["Content-Security-Policy"]
 
 
 def directives(document: Document) -> dict[str, set[str]]:
-    parts = [part.split() for part in document.policy.split("; ")]
+    parts = [part.split() for part in policy(document).split("; ")]
     return {name: set(values) for name, *values in parts}
 
 
@@ -46,8 +51,8 @@ def test_content_security_policy_allows_only_hashed_scripts_and_styles(document:
     assert allowed["connect-src"] == {"'self'"}
     assert allowed["img-src"] == {"data:"}
     assert allowed["frame-ancestors"] == allowed["base-uri"] == allowed["form-action"] == {"'none'"}
-    assert "unsafe-inline" not in document.policy
-    assert "http" not in document.policy
+    assert "unsafe-inline" not in policy(document)
+    assert "http" not in policy(document)
 
 
 def test_the_document_asks_only_for_plotly_and_has_no_inline_handlers(document: Document, html: str) -> None:
@@ -55,7 +60,8 @@ def test_the_document_asks_only_for_plotly_and_has_no_inline_handlers(document: 
     assert "{{" not in without_scripts
     addresses = re.findall(r"(?:src|href|action)=\"([^\"]*)\"", without_scripts)
     assert len(addresses) > 5
-    assert [address for address in addresses if not address.startswith(("#", "data:"))] == [document.plotly_name]
+    (plotly_name,) = document.keys() - {"index.html"}
+    assert [address for address in addresses if not address.startswith(("#", "data:"))] == [plotly_name]
     assert not re.search(r"\son\w+=", without_scripts)
     assert not re.search(r"\sstyle=", without_scripts)
 

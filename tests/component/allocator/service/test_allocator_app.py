@@ -162,8 +162,8 @@ class FailsAtCommit(Store):
 
     is_failing = False
 
-    def _upsert_prompts(self, *arguments: Any) -> None:
-        super()._upsert_prompts(*arguments)
+    def _write(self, *arguments: Any) -> None:
+        super()._write(*arguments)
         if self.is_failing:
             raise OSError("no space left on device")
 
