@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from gvm_api.errors import SpecProblem
 from gvm_api.job_file.proved_faults import RUINOUS_RATE, learning_rates
-from gvm_api.job_file.recommended import is_rate_too_low
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.paths import is_stated
 from gvm_api.spec import JobSpec
+from gvm_api.spec.defaults import is_rate_too_low
 
 _HIGHEST_RATE = 1e-2
 """Adam moves each weight by about the rate in every step, and a typical weight is not much larger than this."""

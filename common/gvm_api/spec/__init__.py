@@ -1,9 +1,8 @@
 """The GVMTrainingJob spec: one model that is CRD schema, validation and trainer configuration at once."""
 
-from gvm_api.spec.allocation import AllocationSpec, GradNormSpec, PriorSpec
+from gvm_api.spec.allocation import AllocationSpec, GradNormSpec, KnownRatesSpec, PriorSpec
 from gvm_api.spec.data import DatasetSpec, DataSpec, EvaluationDataset, EvaluationSpec
 from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpec
-from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.model import LoraSpec, ModelSpec
 from gvm_api.spec.pods import PodSpec
 from gvm_api.spec.policies import BUILT_IN, Family

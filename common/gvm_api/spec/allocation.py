@@ -6,10 +6,9 @@ from pydantic import Field
 
 from gvm_api.base import UNSET, SpecPart
 from gvm_api.spec.affects import Inputs, Learning
-from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.policies import BUILT_IN, CHOSEN_SHARE, GROUP, POLICY_NAME, USUAL_SIZE
-from gvm_api.spec.rules.allocation import ALLOCATION
-from gvm_api.spec.values import Fraction, Positive
+from gvm_api.spec.rules.allocation import ALLOCATION, KNOWN_RATES
+from gvm_api.spec.values import Fraction, Location, Name, Positive
 
 
 class PriorSpec(SpecPart):
@@ -52,6 +51,23 @@ class PricesSpec(SpecPart):
 
     trained: Annotated[float, Field(ge=0, le=1000)]
     """A token of a prompt or of a response in an update."""
+
+
+class KnownRatesSpec(SpecPart):
+    """Acceptance rates to start from, in a column of the data set or in the log of an earlier run."""
+
+    rules = KNOWN_RATES
+
+    column: Annotated[Name, Field(min_length=1)] | None = None
+    """Column with a rate (0.25 or 25%), or with counts of accepted and all samples (2/8). Empty cells are unknown."""
+
+    path: Location | None = None
+    """A gvm run directory, verl's rollout_data_dir, TRL's completions folder, or a table with the columns prompt,
+    samples and accepted. Prompts of verl and TRL are matched by their text, the others by their ID."""
+
+    samples: Annotated[int, Field(ge=1, le=4096)] = 8
+    """Number of results that a rate without counts is worth; the default is a usual group. From a log, each prompt's
+    latest visits are used until they have this many."""
 
 
 class AllocationSpec(SpecPart):

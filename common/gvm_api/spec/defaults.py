@@ -111,6 +111,16 @@ def _loss(spec: JobSpec) -> str:
     return "dppo" if algorithm.max_staleness > 1 and is_as_studied and not tunes_clipping else "clip"
 
 
+def usual_learning_rate(spec: JobSpec) -> float:
+    """The rate to begin with for the weights that the job trains."""
+    return LEARNING_RATE if spec.model.lora is None else ADAPTER_LEARNING_RATE
+
+
+def is_rate_too_low(spec: JobSpec) -> bool:
+    """Whether the job has at most a tenth of the usual rate, which is below all that published runs learn with."""
+    return round(usual_learning_rate(spec) / spec.learner.learning_rate) >= 10
+
+
 def _learning_rate(spec: JobSpec) -> float:
     # What a CPU can train is small, and gets few steps.
     full, adapter = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if _on_gpus(spec) else (1e-5, 1e-4)

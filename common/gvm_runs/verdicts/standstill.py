@@ -7,8 +7,8 @@ from statistics import fmean, median
 
 from gvm_api.finding import RESUME, Finding
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.recommended import is_rate_too_low, usual_learning_rate
 from gvm_api.spec import JobSpec
+from gvm_api.spec.defaults import is_rate_too_low, usual_learning_rate
 from gvm_api.wording import counted, percent
 from gvm_runs.figures.derived import gradient_share, has_moved_since_sampling, training_reward
 from gvm_runs.figures.evaluations import scores_of
