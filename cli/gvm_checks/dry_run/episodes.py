@@ -3,7 +3,7 @@
 import json
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from importlib.util import find_spec
 from typing import Literal, NamedTuple
 
@@ -172,9 +172,7 @@ class _Script:
 class _Endings:
     """A `Reward` that only keeps how an episode ended, so that the job's rewards can be asked one by one."""
 
-    checksum: str = ""
-    num_waiting: int = 0
-    last: Ending | None = field(default=None, init=False)
+    last: Ending | None = None
 
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:  # noqa: ARG002
         self.last = ending

@@ -14,7 +14,7 @@ from gvm_cli.records.figures import (
     total_tokens,
 )
 from gvm_cli.records.run import Read, Run, or_nan
-from gvm_runs.figures.spending import PARTS, spending
+from gvm_runs.figures.spending import PARTS, cost_shares, spending
 
 _IDLE: dict[str, Read] = {"rollout": lambda line: line.idle_rollout, "learner": lambda line: line.idle_learner}
 _RETRIES: dict[str, Read] = {
@@ -42,8 +42,8 @@ def cost_table(run: Run) -> Table:
 def _priced_cost(line: IterationRecord) -> Table:
     if (spent := spending(line)) is None:
         return []
-    shares = ", ".join(f"{percent(share)} {PARTS[part]}" for part, share in spent.shares.items() if share)
-    return [("cost in generated tokens", f"{spent.cost.total:,.0f}", shares)]
+    shares = ", ".join(f"{percent(share)} {PARTS[part]}" for part, share in cost_shares(spent).items())
+    return [("cost in generated tokens", f"{spent.total:,.0f}", shares)]
 
 
 def problem_table(run: Run) -> Table:

@@ -4,7 +4,6 @@ No baseline enters these figures, so no choice of one can improve them.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Cost, IterationRecord, Work
@@ -33,29 +32,14 @@ def cost_of(work: Work, prices: Prices) -> Cost:
     )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Spending:
-    """What a run has spent from its start up to one of its records."""
-
-    work: Work
-    prices: Prices
-
-    @property
-    def cost(self) -> Cost:
-        """The cost by part, in generated tokens."""
-        return cost_of(self.work, self.prices)
-
-    @property
-    def shares(self) -> dict[str, float]:
-        """Share of the cost by the keys of PARTS, with the teacher only if there is one."""
-        cost = self.cost
-        return {part: getattr(cost, part) / cost.total for part in PARTS if part != "teacher" or cost.teacher}
-
-
-def spending(line: IterationRecord) -> Spending | None:
-    """The spending so far, at the job's prices. None if there is none, or if the record lacks the work or prices."""
+def spending(line: IterationRecord) -> Cost | None:
+    """The run's cost so far, at the job's prices. None if there is none, or if the record lacks the work or prices."""
     if line.work_total is None or line.prices is None:
         return None
-    prices = Prices(prefilled=line.prices.prefilled, trained=line.prices.trained)
-    spent = Spending(work=line.work_total, prices=prices)
-    return spent if spent.cost.total > 0 else None
+    cost = cost_of(line.work_total, Prices(prefilled=line.prices.prefilled, trained=line.prices.trained))
+    return cost if cost.total > 0 else None
+
+
+def cost_shares(cost: Cost) -> dict[str, float]:
+    """Share of the cost by the keys of PARTS, without the parts that cost nothing."""
+    return {part: amount / cost.total for part in PARTS if (amount := getattr(cost, part))}

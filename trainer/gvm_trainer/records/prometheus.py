@@ -273,12 +273,11 @@ def _curve_gauges(curve: LearningCurve, *, has_gpus: bool) -> dict[_Series, floa
 
 def _labelled_gauges(line: IterationRecord) -> dict[_Series, float | None]:
     """Values of the gauges whose labels come from the record, by name and labels."""
-    spent = spending(line)
     values: dict[_Series, float | None] = {
         ("gvm_no_gradient_token_fraction", "iteration"): line.no_gradient_token_fraction,
         ("gvm_no_gradient_token_fraction", "run"): line.work_total.no_gradient_fraction if line.work_total else None,
     }
-    costs = {"gvm_cost_tokens": spent.cost if spent else None, "gvm_iteration_cost_tokens": line.cost}
+    costs = {"gvm_cost_tokens": spending(line), "gvm_iteration_cost_tokens": line.cost}
     for name, cost in costs.items():
         figures = {} if cost is None else cost.figures()
         values |= {(name, part): figures.get(part) for part in PARTS}

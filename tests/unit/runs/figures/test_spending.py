@@ -6,7 +6,7 @@ from featured_records import COST, WORK, featured
 from gvm_api.cost import Prices
 from gvm_api.iteration import IterationRecord, Work, read_record
 from gvm_runs.display.decisions import decision_text
-from gvm_runs.figures.spending import cost_of, spending
+from gvm_runs.figures.spending import cost_of, cost_shares, spending
 from gvm_runs.figures.summary import tool_trouble
 
 
@@ -22,10 +22,13 @@ def test_every_kind_of_token_has_its_price_and_its_part():
 
 
 def test_shares_are_of_the_whole_run():
-    spent = spending(read_record(line(3, work=Work(generated=1)).to_json()))
-    assert spent.cost.total == 13_500
-    assert spent.shares == pytest.approx({"prefill": 1 / 9, "generation": 2 / 9, "training": 4 / 9, "replay": 2 / 9})
-    assert spent.work.no_gradient_fraction == 0.4
+    record = read_record(line(3, work=Work(generated=1)).to_json())
+    spent = spending(record)
+    assert spent.total == 13_500
+    assert cost_shares(spent) == pytest.approx(
+        {"prefill": 1 / 9, "generation": 2 / 9, "training": 4 / 9, "replay": 2 / 9}
+    )
+    assert record.work_total.no_gradient_fraction == 0.4
 
 
 def test_missing_or_zero_work_has_no_shares():
