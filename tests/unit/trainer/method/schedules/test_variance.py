@@ -12,12 +12,7 @@ from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, Stage
 from gvm_trainer.method.estimator.algorithms import ALGORITHMS
 from gvm_trainer.method.estimator.weighting import Estimator, training_samples
 from gvm_trainer.method.schedules.two_stage.pilot import Pilot, PilotReuse, fixed_pilot_weight
-from gvm_trainer.method.schedules.two_stage.variance import (
-    effective_size,
-    predicted,
-    presence_coefficients,
-    sign_coefficients,
-)
+from gvm_trainer.method.schedules.two_stage.variance import predicted, presence_coefficients, sign_coefficients
 from gvm_trainer.records.iteration_metrics import gini
 
 DIMENSION = 3
@@ -40,14 +35,14 @@ def test_a_fixed_weight_mean_has_the_variance_of_its_effective_size(
     draws = 40_000
     means = two_stage_mean(np.random.default_rng(1), num_pilot, num_main, weight, draws)
     squares = ((means - 5.0) ** 2).sum(axis=1)
-    size = effective_size(num_pilot, num_main, pilot_reuse="fixed", pilot_weight=weight)
+    size = Pilot(reuse="fixed", weight=weight).effective_size(num_pilot, num_main)
     z = (squares.mean() - 1 / size) / (squares.std() / math.sqrt(draws))
     assert abs(z) < 4.0
 
 
 def test_effective_sizes_of_the_docstring() -> None:
-    assert effective_size(4, 4, pilot_reuse="fixed", pilot_weight=0.5) == pytest.approx(8.0)
-    assert effective_size(4, 16, pilot_reuse="fixed", pilot_weight=0.5) == pytest.approx(12.8)
+    assert Pilot(reuse="fixed", weight=0.5).effective_size(4, 4) == pytest.approx(8.0)
+    assert Pilot(reuse="fixed", weight=0.5).effective_size(4, 16) == pytest.approx(12.8)
 
 
 @pytest.mark.parametrize(
@@ -62,7 +57,7 @@ def test_effective_sizes_of_the_docstring() -> None:
     ],
 )
 def test_effective_sizes_of_one_group(num_pilot: int, num_main: int, reuse: PilotReuse, size: int) -> None:
-    assert effective_size(num_pilot, num_main, pilot_reuse=reuse, pilot_weight=0.5) == size
+    assert Pilot(reuse=reuse, weight=0.5).effective_size(num_pilot, num_main) == size
 
 
 @given(st.integers(1, 100), st.integers(1, 100), st.floats(0.0, 1.0))
@@ -70,9 +65,9 @@ def test_no_fixed_weight_beats_pooling_and_the_proportional_one_equals_it(
     num_pilot: int, num_main: int, weight: float
 ) -> None:
     total = num_pilot + num_main
-    assert effective_size(num_pilot, num_main, pilot_reuse="fixed", pilot_weight=weight) <= total * (1 + 1e-9)
+    assert Pilot(reuse="fixed", weight=weight).effective_size(num_pilot, num_main) <= total * (1 + 1e-9)
     proportional = fixed_pilot_weight(num_pilot, num_main)
-    size = effective_size(num_pilot, num_main, pilot_reuse="fixed", pilot_weight=proportional)
+    size = Pilot(reuse="fixed", weight=proportional).effective_size(num_pilot, num_main)
     assert size == pytest.approx(total)
 
 
@@ -83,8 +78,7 @@ def test_predicted_variance_by_hand() -> None:
         [4, 4],
         [4, 16],
         samples_per_prompt=14,
-        pilot_reuse="fixed",
-        pilot_weight=0.5,
+        pilot=Pilot(reuse="fixed", weight=0.5),
     )
     assert variance.plan == pytest.approx((9 / (8 * 0.5) + 1 / (12.8 * 0.25)) / 4)
     assert variance.uniform == pytest.approx((9 / (14 * 0.5) + 1 / (14 * 0.25)) / 4)
@@ -97,8 +91,7 @@ def test_unsampled_or_hopeless_prompt_adds_no_variance_but_counts_in_m() -> None
         [0, 0, 0],
         [8, 0, 8],
         samples_per_prompt=4,
-        pilot_reuse="pooled",
-        pilot_weight=None,
+        pilot=Pilot(reuse="pooled"),
     )
     assert variance.plan == pytest.approx(4 / (8 * 0.5) / 9)
     assert variance.uniform == pytest.approx(4 / (4 * 0.5) / 9)
@@ -114,7 +107,7 @@ def test_predicted_variance_is_the_simulated_one_of_accepted_means() -> None:
             num_accepted = generator.binomial(n, p, size=draws)
             stages.append(norm * generator.standard_normal(draws) / np.sqrt(num_accepted))
         total += (weight * stages[0] + (1 - weight) * stages[1]) / len(rates)
-    variance = predicted(rates, norms, pilot, main, samples_per_prompt=280, pilot_reuse="fixed", pilot_weight=weight)
+    variance = predicted(rates, norms, pilot, main, samples_per_prompt=280, pilot=Pilot(reuse="fixed", weight=weight))
     # 1/(n p) is E[1/k] but for (1 − p)/(n p), which is below 2 % at these sizes.
     bound = 4.0 * math.sqrt(2 / draws) + 0.02
     assert total.var() == pytest.approx(variance.plan, rel=bound)
@@ -163,8 +156,7 @@ def test_signed_sums_show_the_variance_of_the_estimator_that_trains(reuse: Pilot
             ACCEPTED_MAIN,
             RATES,
             samples_per_prompt=8,
-            pilot_reuse=reuse,
-            pilot_weight=weight,
+            pilot=Pilot(reuse=reuse, weight=weight),
             generator=generator,
             has_both_stages=[n1 > 0 and n2 > 0 for n1, n2 in zip(SAMPLED_PILOT, SAMPLED_MAIN, strict=True)],
         )
@@ -191,8 +183,7 @@ def test_discarded_pilots_are_no_part_of_the_sum() -> None:
         [4, 2],
         [0.5, 0.5],
         samples_per_prompt=8,
-        pilot_reuse="discard",
-        pilot_weight=None,
+        pilot=Pilot(reuse="discard"),
         generator=np.random.default_rng(0),
         has_both_stages=[False, False],
     )
@@ -207,8 +198,7 @@ def test_a_stage_without_accepted_samples_keeps_its_weight() -> None:
             [4],
             [0.5],
             samples_per_prompt=8,
-            pilot_reuse="fixed",
-            pilot_weight=0.25,
+            pilot=Pilot(reuse="fixed", weight=0.25),
             generator=np.random.default_rng(0),
             has_both_stages=[has_both],
         )

@@ -18,8 +18,7 @@ def predicted_variances(spec: JobSpec, groups: Sequence[Group]) -> Variances:
         [group.size("pilot") for group in groups],
         [group.planned_size for group in groups],
         samples_per_prompt=spec.allocation.samples_per_prompt,
-        pilot_reuse=spec.pilot_reuse,
-        pilot_weight=Pilot.of(spec).weight,
+        pilot=Pilot.of(spec),
     )
 
 
@@ -35,16 +34,12 @@ def variance_coefficients(
     accept_rates = [group.accept_rate for group in groups]
     used = [group.of_stage("main") if spec.pilot_reuse == "discard" else group.rollouts for group in groups]
     accepted = [[s for s in rollouts if s.is_accepted] for rollouts in used]
-    by_stage = {
-        stage: [sum(s.stage == stage for s in rollouts) for rollouts in accepted] for stage in ("pilot", "main")
-    }
     spread = variance.sign_coefficients(
-        by_stage["pilot"],
-        by_stage["main"],
+        [sum(s.stage == "pilot" for s in rollouts) for rollouts in accepted],
+        [sum(s.stage == "main" for s in rollouts) for rollouts in accepted],
         accept_rates,
         samples_per_prompt=spec.allocation.samples_per_prompt,
-        pilot_reuse=spec.pilot_reuse,
-        pilot_weight=Pilot.of(spec).weight,
+        pilot=Pilot.of(spec),
         generator=generator,
         has_both_stages=[{s.stage for s in rollouts} == {"pilot", "main"} for rollouts in used],
     )

@@ -44,6 +44,23 @@ class Pilot:
         assert self.weight is not None, "validated above"
         return [(self.weight, pilot), (1.0 - self.weight, main)]
 
+    def effective_size(self, num_pilot: float, num_main: float) -> float:
+        """Size of one plain sample whose mean has the same variance as the combined stages.
+
+        Example: with weight ½ each, 4 and 4 samples count as 8, and 4 and 16 as 12.8.
+        """
+        if self.reuse == "discard":
+            return num_main
+        if self.reuse == "pooled" or not num_pilot or not num_main:
+            return num_pilot + num_main
+        return 1.0 / self.inverse_size(num_pilot, num_main)
+
+    def inverse_size(self, num_pilot: float, num_main: float) -> float:
+        """w²/n₁ + (1 − w)²/n₂ under `fixed`; a stage without samples contributes nothing."""
+        assert self.weight is not None, "validated above"
+        stages = ((self.weight, num_pilot), (1 - self.weight, num_main))
+        return sum(weight**2 / num for weight, num in stages if num)
+
 
 def fixed_pilot_weight(pilot_samples: float, mean_main_samples: float) -> float:
     """N'/(N' + n̄₂), the pilot's share of a prompt's average number of samples."""

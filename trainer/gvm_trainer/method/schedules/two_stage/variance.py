@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from gvm_tasks.datatypes.samples import Variances
-from gvm_trainer.method.schedules.two_stage.pilot import PilotReuse
+from gvm_trainer.method.schedules.two_stage.pilot import Pilot
 
 
 def predicted(
@@ -23,44 +23,19 @@ def predicted(
     sample_sizes: Sequence[int],
     *,
     samples_per_prompt: float,
-    pilot_reuse: PilotReuse,
-    pilot_weight: float | None,
+    pilot: Pilot,
 ) -> Variances:
     """(1/m²) Σ G_i²/(n_i p_i), where n_i is the effective number of samples.
 
     Prompts without samples add no variance, and are left out on both sides.
     """
     p, squares = np.asarray(accept_rates, float), np.asarray(grad_norms, float) ** 2
-    effective = np.array(
-        [
-            effective_size(n1, n2, pilot_reuse=pilot_reuse, pilot_weight=pilot_weight)
-            for n1, n2 in zip(pilot_sizes, sample_sizes, strict=True)
-        ]
-    )
+    effective = np.array([pilot.effective_size(n1, n2) for n1, n2 in zip(pilot_sizes, sample_sizes, strict=True)])
     used = (effective > 0) & (p > 0)
     coefficients = squares[used] / p[used] / len(p) ** 2
     return Variances(
         plan=float((coefficients / effective[used]).sum()), uniform=float(coefficients.sum() / samples_per_prompt)
     )
-
-
-def effective_size(num_pilot: float, num_main: float, *, pilot_reuse: PilotReuse, pilot_weight: float | None) -> float:
-    """Size of one plain sample whose mean has the same variance as the combined stages.
-
-    Example: with weight ½ each, 4 and 4 samples count as 8, and 4 and 16 as 12.8.
-    """
-    if pilot_reuse == "discard":
-        return num_main
-    if pilot_reuse == "pooled" or not num_pilot or not num_main:
-        return num_pilot + num_main
-    return 1.0 / _inverse_size(num_pilot, num_main, pilot_weight)
-
-
-def _inverse_size(num_pilot: float, num_main: float, pilot_weight: float | None) -> float:
-    """w²/n₁ + (1 − w)²/n₂; a stage without samples contributes nothing."""
-    assert pilot_weight is not None, "fixed reuse has a weight"
-    stages = ((pilot_weight, num_pilot), (1 - pilot_weight, num_main))
-    return sum(weight**2 / num for weight, num in stages if num)
 
 
 def sign_coefficients(
@@ -69,8 +44,7 @@ def sign_coefficients(
     accept_rates: Sequence[float],
     *,
     samples_per_prompt: float,
-    pilot_reuse: PilotReuse,
-    pilot_weight: float | None,
+    pilot: Pilot,
     generator: np.random.Generator,
     has_both_stages: Sequence[bool],
 ) -> list[np.ndarray]:
@@ -90,12 +64,12 @@ def sign_coefficients(
     columns = balanced_sign_coefficients(
         totals, [max(p, 1e-6) * samples_per_prompt for p in accept_rates], generator=generator
     )
-    if pilot_reuse == "fixed":
+    if pilot.reuse == "fixed":
         for coefficients, k1, k2, is_weighted in zip(
             columns, accepted_pilot, accepted_main, has_both_stages, strict=True
         ):
             if is_weighted:
-                coefficients[:, 0] *= np.sqrt((k1 + k2) * _inverse_size(k1, k2, pilot_weight))
+                coefficients[:, 0] *= np.sqrt((k1 + k2) * pilot.inverse_size(k1, k2))
     return columns
 
 
