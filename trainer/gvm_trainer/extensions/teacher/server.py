@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import os
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Self
@@ -16,13 +16,13 @@ from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.outages import Transient, of_response
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TEACHER_API_KEY
+from gvm_host.concurrency import gather_or_cancel
 from gvm_host.model_source import locate
 from gvm_tasks.datatypes.samples import Logprobs, TrainingSample
 from gvm_tasks.workers.outages import Service
 from gvm_tasks.workers.services import Services
 from gvm_tasks.workers.text import CallError, line, took_longer
-from gvm_trainer.extensions.teacher.ends import CONVERSATION, check_ends
-from gvm_trainer.extensions.teacher.tokens import OTHER_VOCABULARY
+from gvm_trainer.extensions.teacher.tokens import CONVERSATION, OTHER_VOCABULARY, check_ends
 from gvm_trainer.process.termination import as_invalid_input
 
 _FIELD = f"{TEACHER}.url"
@@ -93,7 +93,7 @@ class TeacherServer:
                 "raise its --max-model-len, or lower rollout.maxResponseTokens",
             )
         await self._check_vocabulary()
-        warnings = await self._check_ends()
+        warnings = [warning async for warning in self._check_ends()]
         for warning in warnings:
             logger.warning("%s", warning)
         self._is_checked = True
@@ -103,12 +103,7 @@ class TeacherServer:
         """The samples with their `teacher_logprobs`."""
         if not self._is_checked:
             await self.check()
-        tasks = [asyncio.create_task(self._score_sample(sample)) for sample in samples]
-        try:
-            return await asyncio.gather(*tasks)
-        finally:
-            for task in tasks:
-                task.cancel()
+        return await gather_or_cancel(map(self._score_sample, samples))
 
     async def _score_sample(self, sample: TrainingSample) -> TrainingSample:
         prompt = () if 0 in sample.starts else sample.prompt_token_ids
@@ -151,7 +146,7 @@ class TeacherServer:
                 OTHER_VOCABULARY,
             )
 
-    async def _check_ends(self) -> list[SpecProblem]:
+    async def _check_ends(self) -> AsyncIterator[SpecProblem]:
         """Check the end tokens. A server does not list its stop tokens, so it is forced to generate each candidate."""
         tokenizer, teacher = self._tokenizer, str(self._model)
         body = {"messages": CONVERSATION, "add_generation_prompt": False}
@@ -161,18 +156,16 @@ class TeacherServer:
         stops = {token for token in candidates if await self._stops_at(token)}
         with as_invalid_input():
             folder = (await asyncio.to_thread(locate, self._spec.model, with_weights=False)).weights
-            warnings = check_ends(self._spec, tokenizer, folder, field=_FIELD, teacher=teacher, stops=stops, chat=chat)
+            ends = check_ends(self._spec, tokenizer, folder, field=_FIELD, teacher=teacher, stops=stops, chat=chat)
+            for warning in ends:
+                yield warning
         if not chat and tokenizer.chat_template:
-            version = await self._ask("/version", None, "version", otherwise="of an unknown version")
-            warnings.append(
-                SpecProblem(
-                    _FIELD,
-                    f"{teacher} (vLLM {line(str(version))}) does not tokenise a chat, so its end of a "
-                    "turn was not checked",
-                    "serve it with its chat template, or watch the length of the responses",
-                )
+            version = line(str(await self._ask("/version", None, "version", otherwise="of an unknown version")))
+            yield SpecProblem(
+                _FIELD,
+                f"{teacher} (vLLM {version}) does not tokenise a chat, so its end of a turn was not checked",
+                "serve it with its chat template, or watch the length of the responses",
             )
-        return warnings
 
     async def _stops_at(self, token: int) -> bool:
         forced = {"prompt": [0], "max_tokens": 2, "temperature": 0.0, "allowed_token_ids": [token]}
