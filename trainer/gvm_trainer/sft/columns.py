@@ -10,13 +10,14 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_tasks.prompts.damage import damaged_command
 from gvm_tasks.prompts.image_columns import IMAGE_COLUMN
 from gvm_tasks.prompts.prefill import without_prefill
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.row_images import PLACEHOLDER
 from gvm_trainer.sft.column_names import BEFORE_LAST_TURN, LAST_TURN, NUM_SEARCHED, RESPONSES
 from gvm_trainer.sft.marks import RowMarks
-from gvm_trainer.sft.messages import ROLES, Turn, as_turns, assistant_turn, listed_messages
+from gvm_trainer.sft.messages import ROLES, Turn, as_turns, listed_messages
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.row_tools import RowTools
 from gvm_trainer.sft.unusable import Remark, UnusableError
@@ -50,15 +51,14 @@ class WorkedRow(NamedTuple):
         return self.problems.rows.where(self.problem.number)
 
     @property
-    def question(self) -> list[Message]:
-        """The messages of `problem`."""
-        return _as_messages(self.problem.question)
+    def messages(self) -> list[Message]:
+        """Those of `problem` and of `turns`."""
+        return [*_as_messages(self.problem.question), *(turn.message for turn in self.turns)]
 
     @property
     def before_last_turn(self) -> Problem:
         """The problem to which the last turn responds."""
-        earlier = [turn.message for turn in self.turns[:-1]]
-        return self.problem._replace(question=[*self.question, *earlier]) if earlier else self.problem
+        return self.problem._replace(question=self.messages[:-1]) if len(self.turns) > 1 else self.problem
 
 
 class Columns:
@@ -85,13 +85,8 @@ class Columns:
             context = [name for name in untaken if _CONTEXT.fullmatch(folded(name))]
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
-        self._tools = RowTools(spec, source, untaken)
+        self.tools = RowTools(spec, source, untaken)
         self.marks = RowMarks(self._rows, untaken if column else (), self._some_responses)
-
-    @property
-    def schema_columns(self) -> Sequence[str]:
-        """The columns with the schemas of tools."""
-        return self._tools.columns
 
     def _some_responses(self) -> dict[int, str]:
         responses = {}
@@ -110,18 +105,17 @@ class Columns:
         cells = self._rows.rows[number - 1]
         question, turns, is_text = self._conversation(number)
         self.marks.check(cells)
-        if self._sft.reasoning_field and (reasoning := self._text(number, self._sft.reasoning_field)):
+        if self._sft.reasoning_field and (reasoning := self._rows.cell(number, self._sft.reasoning_field, _as_lines)):
             turns, is_text = _with_reasoning(turns, reasoning), False
         if not all(
             turn.message["content"].strip() or "tool_calls" in turn.message for turn in turns if turn.is_learned
         ):
             raise UnusableError(EMPTY)
-        asked = question if isinstance(question, str) else [turn.message for turn in question]
-        problem = self._problems.at(number, question=self._with_context(number, asked))
+        problem = self._problems.at(number, question=self._with_context(number, _asked(question)))
         assert problem is not None, "rows without an answer are kept"
         self._check_images(number, [*problem.texts, *(turn.message["content"] for turn in turns)])
         before = [] if isinstance(question, str) else question
-        problem, turns = self._tools.applied(cells, problem, before, turns)
+        problem, turns = self.tools.applied(cells, problem, before, turns)
         return WorkedRow(self._source, self._problems, problem, tuple(turns), is_text)
 
     def _check_images(self, number: int, texts: Sequence[str]) -> None:
@@ -134,16 +128,18 @@ class Columns:
 
     def remarks(self, row: WorkedRow) -> Iterator[Remark]:
         """What the row has that was probably meant otherwise."""
-        for role in sorted({message["role"] for message in (*row.question, *(t.message for t in row.turns))} - ROLES):
+        for role in sorted({message["role"] for message in row.messages} - ROLES):
             yield f"with the unknown role {role!r}, whose messages are not learned", "write user, assistant or tool"
         for key in sorted({key for turn in row.turns for key in turn.unknown_switches}):
             yield f"with the unknown key {key!r} in a learned message", "to leave a message out, give it weight: 0"
         cells = self._rows.rows[row.problem.number - 1]
         yield from self.marks.remarks(cells)
-        yield from self._tools.remarks(row.problem, row.turns)
+        yield from self.tools.remarks(row.problem, row.turns)
         for name, fix in self._overlooked.items():
             if isinstance(cell := cells.get(name), str | list) and not is_empty(cell) and not _is_part_of(cell, row):
                 yield f"with text in the column {name!r}, which the model does not see", fix
+        if any(damaged_command(turn.message.get(key, "")) for turn in row.turns for key in ("content", REASONING)):
+            yield "with a control character in a TeX command", "double its backslash in JSON"
 
     def _conversation(self, number: int) -> tuple[str | list[Turn], list[Turn], bool]:
         """The question, the turns from the first learned one to the last, and `WorkedRow.is_text`."""
@@ -163,7 +159,8 @@ class Columns:
                 raise UnusableError(EMPTY)
             if self._column == self._prompt_field:
                 raise UnusableError("because it has no list of messages", "write the conversation with json.dumps")
-            return self._question(number, turn := assistant_turn(text)), [turn], True
+            turn = Turn({"role": "assistant", "content": text}, is_learned=True)
+            return self._question(number, turn), [turn], True
         turns = self._turns(number, self._column, listed)
         first_role = turns[0].message["role"]
         if self._column == self._prompt_field or first_role not in ("assistant", "tool"):
@@ -171,7 +168,7 @@ class Columns:
         question = self._question(number, turns[-1])
         if turns[0].is_learned:
             return question, _through_last_learned(turns), False
-        before = [Turn(message, is_learned=False) for message in _as_messages_of(question)]
+        before = [Turn(message, is_learned=False) for message in _as_messages(_asked(question))]
         return *_split_at_first_learned([*before, *turns]), False
 
     def _split_conversation(self, cells: Row) -> list[Any] | None:
@@ -198,15 +195,12 @@ class Columns:
         _checked(turns[:-1] if last["role"] == "assistant" else turns)
         return turns
 
-    def _text(self, number: int, column: str) -> str:
-        return self._rows.cell(number, column, _as_lines)
-
     def _with_context(self, number: int, question: str | list[Message]) -> str | list[Message]:
         system, history, additions = list[str](), list[Message](), list[str]()
         for column in self._context:
             if folded(column).rpartition(".")[2] == "history":
                 history += self._rows.cell(number, column, _as_history)
-            elif text := self._text(number, column):
+            elif text := self._rows.cell(number, column, _as_lines):
                 (system if folded(column).rpartition(".")[2].startswith("system") else additions).append(text)
         if isinstance(question, str) and not (system or history):
             return "\n\n".join([question, *additions])
@@ -221,8 +215,8 @@ def _as_messages(question: str | list[Message]) -> list[Message]:
     return [{"role": "user", "content": question}] if isinstance(question, str) else question
 
 
-def _as_messages_of(question: str | list[Turn]) -> list[Message]:
-    return _as_messages(question if isinstance(question, str) else [turn.message for turn in question])
+def _asked(question: str | list[Turn]) -> str | list[Message]:
+    return question if isinstance(question, str) else [turn.message for turn in question]
 
 
 def _checked(question: list[Turn]) -> list[Turn]:
@@ -289,8 +283,7 @@ def _as_history(cell: Any) -> list[Message]:
 
 def _is_part_of(cell: str | list[Any], row: WorkedRow) -> bool:
     """Whether the conversation has this text too. A table writes an empty list as []."""
-    messages = (*row.question, *(turn.message for turn in row.turns))
     return isinstance(cell, str) and (
         cell == "[]"
-        or any(cell.strip() in message.get(key, "") for message in messages for key in ("content", REASONING))
+        or any(cell.strip() in message.get(key, "") for message in row.messages for key in ("content", REASONING))
     )

@@ -23,7 +23,7 @@ _ROLES = {
     "tool_call": _CALL,
 }
 ROLES = frozenset(_ROLES.values())
-_READ = ("from", "value", "role", "content", _CALL, "tool_calls", *REASONING_KEYS)
+_READ = ("from", "value", "role", "content", _CALL, "tool_calls", *REASONING_KEYS, *SWITCHES)
 _LIKE_CONTENT = ("text", "parts", "message", "body")
 
 
@@ -38,11 +38,6 @@ class Turn(NamedTuple):
     """See `Content.schemas`."""
     unknown_switches: Sequence[str] = ()
     """Keys of the message and its parts that have no effect, but may be meant to say what is learned."""
-
-
-def assistant_turn(text: str) -> Turn:
-    """A response that is only text."""
-    return Turn({"role": "assistant", "content": text}, is_learned=True)
 
 
 def listed_messages(cell: Any) -> list[Any] | None:
@@ -84,7 +79,7 @@ def as_turns(listed: list[Any]) -> list[Turn]:
 def _turn(item: Any, written: Any) -> Turn:
     """`written` is the item with JSON's types. In `item`, a number still has the digits that the file has."""
     role, content = _role_and_content(item, written)
-    message = _message(role, content, written, read=(*SWITCHES, _DETAILS))
+    message = _message(role, content, written)
     is_blank = not (message["content"].strip() or content.reasoning or content.calls)
     if is_blank and (unknown := [key for key in _LIKE_CONTENT if key in message and not is_empty(message[key])]):
         raise UnusableError(
@@ -116,7 +111,7 @@ def _unknown_switches(written: Message) -> list[str]:
         return [key for item in objects for key in item if item[key] in (0, 1) and key not in (*known, "id", "index")]
 
     texts = [[written], *map(written.get, ("content", "value", *REASONING_KEYS))]
-    in_texts = [key for items in texts for key in unknown(items, (*_READ, *SWITCHES, "text"))]
+    in_texts = [key for items in texts for key in unknown(items, (*_READ, "text"))]
     return [*in_texts, *unknown(written.get("tool_calls"), ())]
 
 
@@ -138,8 +133,8 @@ def _role_and_content(item: Any, written: Any) -> tuple[str, Content]:
     return role, content
 
 
-def _message(role: str, content: Content, written: Message, *, read: Sequence[str]) -> Message:
-    message = {key: value for key, value in written.items() if key not in (*_READ, *read) and value is not None}
+def _message(role: str, content: Content, written: Message) -> Message:
+    message = {key: value for key, value in written.items() if key not in (*_READ, _DETAILS) and value is not None}
     message |= {"role": role, "content": joined(content.text)}
     if reasoning := joined(content.reasoning):
         message[REASONING] = reasoning

@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterator, Sequence
 
 from gvm_api.spec import JobSpec
-from gvm_tasks.prompts.cells import Row, Tool, folded
+from gvm_tasks.prompts.cells import Row, Tool, decoded, folded
 from gvm_tasks.prompts.problems import TOOLS_COLUMN, Problem
 from gvm_trainer.sft.messages import Turn, listed_messages
-from gvm_trainer.sft.tools import SCHEMA_KEYS, Toolbox, are_described, has_arguments, has_padded_messages, read_schemas
+from gvm_trainer.sft.tools import SCHEMA_KEYS, Toolbox, are_described, has_padded_messages, read_schemas
 from gvm_trainer.sft.unusable import Remark
 
 
@@ -45,7 +45,7 @@ class RowTools:
     def remarks(self, problem: Problem, turns: Sequence[Turn]) -> Iterator[Remark]:
         """What is wrong with the learned calls."""
         for call in (call for turn in turns if turn.is_learned for call in turn.message.get("tool_calls", ())):
-            if not has_arguments(call):
+            if not isinstance(decoded(call["function"]["arguments"]), dict):
                 yield "with a tool call whose arguments are not an object", 'write them like {"city": "Lima"}'
             if not self._is_named(call["function"]["name"], problem):
                 fix = f"give the rows of spec.sft.dataset a column {TOOLS_COLUMN} with its schema"

@@ -14,7 +14,6 @@ from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_api.wording import counted
 from gvm_runs.pins import NEW_RUN, RunPins
-from gvm_tasks.prompts.damage import damaged_command
 from gvm_tasks.prompts.held_out import HeldOutQuestions
 from gvm_tasks.prompts.job_problems import sft_problems
 from gvm_tasks.prompts.order import PromptOrder
@@ -22,7 +21,6 @@ from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.rows import SFT_DATASET, open_rows
 from gvm_trainer.sft.column_names import RESPONSES, USUAL_CONVERSATIONS, has_questions, missing_column, response_column
 from gvm_trainer.sft.columns import EMPTY, Columns, WorkedRow
-from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.unusable import UnusableError
 
 Places = NDArray[np.int64]
@@ -79,7 +77,7 @@ class WorkedRows:
     """The `response_column` of each set."""
     schema_columns: Sequence[str]
     """The columns of the first set that contain tools."""
-    readers: Sequence[Callable[[int], WorkedRow]]
+    readers: Sequence[Columns]
     places: Places
     """In the order that the job's seed decides."""
     held_out: Places
@@ -92,7 +90,7 @@ class WorkedRows:
 
     def at(self, places: Places) -> Iterator[WorkedRow]:
         """The rows in these places."""
-        return (self.readers[source](number) for source, number, *_ in places.tolist())
+        return (self.readers[source].read(number) for source, number, *_ in places.tolist())
 
 
 def worked_rows(
@@ -112,7 +110,6 @@ def worked_rows(
     has_own_rows = sft.dataset is not None
     sets, names = _open_sets(sft, training, pins, on_progress)
     columns = [Columns(spec, source, *pair) for source, pair in enumerate(zip(sets, names, strict=True))]
-    readers = [reader.read for reader in columns]
     is_held_out = _held_out_test(evaluation)
     digest, faults = hashlib.sha256(), Faults()
     places, held_out = array("q"), array("q")
@@ -121,7 +118,7 @@ def worked_rows(
             if number % _ROWS_PER_REPORT == 0:
                 on_progress("checking the examples", (source + number / len(problems.rows.rows)) / len(sets))
             try:
-                row = readers[source](number)
+                row = columns[source].read(number)
             except UnusableError as error:
                 if has_own_rows or error.fault != EMPTY:
                     faults.leave_out(problems.rows.where(number), error)
@@ -139,7 +136,7 @@ def worked_rows(
                 faults.leave_out(row.where, wrong)
                 continue
             places.extend(place)
-            for remark in (*columns[source].remarks(row), *_damage(row)):
+            for remark in columns[source].remarks(row):
                 faults.add(row.where, *remark)
     if not places:
         raise _nothing_to_learn(sft, faults)
@@ -151,8 +148,8 @@ def worked_rows(
         sft=sft,
         sets=sets,
         columns=names,
-        schema_columns=columns[0].schema_columns,
-        readers=readers,
+        schema_columns=columns[0].tools.columns,
+        readers=columns,
         places=table[order],
         held_out=np.array(held_out, np.int64).reshape(-1, 4),
         checksum=digest.hexdigest(),
@@ -240,12 +237,6 @@ def content_hash(row: WorkedRow) -> int:
 
 def _turns_of(row: WorkedRow) -> list[list[object]]:
     return [[turn.message, turn.is_learned, *turn.pieces.items()] for turn in row.turns]
-
-
-def _damage(row: WorkedRow) -> Iterator[tuple[str, str]]:
-    texts = (turn.message.get(key, "") for turn in row.turns for key in ("content", REASONING))
-    if any(map(damaged_command, texts)):
-        yield "with a control character in a TeX command", "double its backslash in JSON"
 
 
 def _nothing_to_learn(sft: SftSpec, faults: Faults) -> SpecError:

@@ -38,11 +38,6 @@ def read_schemas(cell: Any, *, wraps: bool = True) -> list[Tool]:
     return [{"type": "function", "function": function}]
 
 
-def has_arguments(call: Message) -> bool:
-    """Whether the arguments of a cleaned call are an object, or its JSON."""
-    return isinstance(decoded(call["function"]["arguments"]), dict)
-
-
 def are_described(tools: Sequence[Tool], text: str) -> bool:
     """Whether a prompt's text describes these tools. "You are a weather assistant" does not describe `weather`."""
     for function in map(_function, tools):

@@ -52,7 +52,8 @@ class LearnedTurn:
             UnusableError: the servers could not sample it, or a reward would misread it.
         """
         reply = self._reply
-        self.remarks += self._markup(reply)
+        if markup := self.template.prompts.special.first_marked(reply.reasoning + reply.text):
+            self.remarks.append((f"with {markup}, which is learned as text, not as a special token", "remove it"))
         if not self._is_own_turn or self._keeps_its_text(reply):
             if self._calls:
                 raise UnusableError("because a tool call cannot continue the prompt's last message", "remove that one")
@@ -254,10 +255,6 @@ class LearnedTurn:
                 f"add {last} to spec.rollout.stopTokenIds",
             )
         return turn.rstrip().removesuffix(template.spell(last)), [last]
-
-    def _markup(self, reply: _Reply) -> Iterator[tuple[str, str]]:
-        if markup := self.template.prompts.special.first_marked(reply.reasoning + reply.text):
-            yield f"with {markup}, which is learned as text, not as a special token", "remove it"
 
 
 def _divided(content: str, tags: Sequence[str] | Mapping[str, str], opened: str) -> _Reply:
