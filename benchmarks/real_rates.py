@@ -23,7 +23,7 @@ from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
 from gvm_tasks.prompts.order import PromptOrder
-from gvm_trainer.factory.training import build_estimator, fitted_baseline
+from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.method.estimator.scale import trl_scale
 from gvm_trainer.method.estimator.weighting import training_samples
 from gvm_trainer.method.schedules.requests import Requests
@@ -70,7 +70,7 @@ def signal_per_cost(
     """The squared signal of a run's gradients per variance and cost, and the share of its tokens that it trains on."""
     spec, random = _spec(job, rates.size), np.random.default_rng(seed)
     estimator, allocator = build_estimator(spec, GPU_LIKE), InMemoryAllocator(spec.allocation)
-    baseline = fitted_baseline(estimator)
+    baseline = estimator.baseline
     tuner, order = Tuner(spec, GPU_LIKE, baseline, is_broad=True), PromptOrder(num_prompts=rates.size, seed=seed)
     totals = dict.fromkeys(("signal", "variance", "cost", "generated", "trained"), 0.0)
     for iteration in range(1, iterations + 1):

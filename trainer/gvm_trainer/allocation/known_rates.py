@@ -63,7 +63,8 @@ def load_known_rates(
     """
     if (rates_spec := spec.allocation.known_rates) is None:
         return None
-    sets = sets or _training_sets(spec)
+    # An evaluation set is read only if it holds out rows from the training sets.
+    sets = sets or read_problems(spec, is_wanted=lambda data: getattr(data, "hold_out", None) is not None).training
     keys = np.fromiter((key_of(problem.id) for problems in sets for problem in problems), np.uint64)
     field = f"{FIELD}.{'path' if rates_spec.column is None else 'column'}"
     doubts: list[str] = []
@@ -90,7 +91,8 @@ def load_known_rates(
 
 def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[SpecProblem]:
     """The warnings of `load_known_rates`, and its errors. Data sets on the hub are not downloaded for this."""
-    if _has_data_here(spec):
+    held_out = [dataset for dataset in spec.evaluation.datasets if dataset.hold_out is not None]
+    if all(Path(dataset.path).expanduser().exists() for dataset in (*spec.dataset.sets, *held_out)):
         loaded = load_known_rates(spec, on_progress)
         return loaded.warnings if loaded else ()
     if (rates_spec := spec.allocation.known_rates) is None or rates_spec.path is None:
@@ -102,17 +104,6 @@ def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[SpecProb
         raise SpecError.wrapping(error, field=f"{FIELD}.path") from error
     unmatched = "its prompts were not matched, because the data set is not on this machine"
     return [SpecProblem(f"{FIELD}.path", warning) for warning in (*log.warnings, unmatched)]
-
-
-def _has_data_here(spec: JobSpec) -> bool:
-    """Whether `_training_sets` needs no download."""
-    held_out = [dataset for dataset in spec.evaluation.datasets if dataset.hold_out is not None]
-    return all(Path(dataset.path).expanduser().exists() for dataset in (*spec.dataset.sets, *held_out))
-
-
-def _training_sets(spec: JobSpec) -> Sequence[Problems]:
-    """The problems to train on. An evaluation set is read only if it holds out rows from them."""
-    return read_problems(spec, is_wanted=lambda data: getattr(data, "hold_out", None) is not None).training
 
 
 def _look_up(keys: NDArray[np.uint64], results: FloatArray, wanted: Iterable[int | None]) -> FloatArray:

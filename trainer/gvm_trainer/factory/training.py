@@ -76,7 +76,7 @@ def build_schedule(
         focus, is_broad = Focus(), chooses_by_spread(spec)
         tuner = spread = prediction = None
         if spec.allocation.selects or spec.predicts_accept_rates:
-            tuner = Tuner(spec, prices, fitted_baseline(estimator), is_broad=is_broad)
+            tuner = Tuner(spec, prices, estimator.baseline, is_broad=is_broad)
             parts += [focus, tuner]
         if is_broad:
             parts.append(spread := RewardSpread())
@@ -112,8 +112,8 @@ async def open_extensions(
 ) -> list[Extension]:
     """The job's extensions, in the order in which they act. Their connections last as long as the stack is open."""
     extensions: list[Extension] = []
-    if (baseline := fitted_baseline(estimator)) is not None:
-        extensions.append(BaselineFitting(baseline))
+    if estimator.baseline is not None:
+        extensions.append(BaselineFitting(estimator.baseline))
     if spec.replays:
         extensions.append(
             Replay(spec=spec, estimator=estimator, prices=prices, training=training, code_checksum=code_checksum)
@@ -124,8 +124,3 @@ async def open_extensions(
     if spec.allocation.selects and spec.allocation.exploration >= LEAST_EXPLORATION:
         extensions.append(RandomGroupsEstimate(needs_advantage=not spec.algorithm.trains_on_every_sample))
     return extensions
-
-
-def fitted_baseline(estimator: Estimator) -> Baseline | None:
-    """The estimator's fitted baseline, if it has one."""
-    return estimator.baseline if isinstance(estimator.baseline, Baseline) else None

@@ -66,7 +66,8 @@ class TokenBatch:
     @cached_property
     def positions(self) -> Tensor:
         """[N] position of each token in its part."""
-        return send(_concatenated_ranges(self.part_lengths), self.input_ids.device)
+        starts = (self.part_lengths.cumsum(0) - self.part_lengths).repeat_interleave(self.part_lengths)
+        return send(torch.arange(len(starts)) - starts, self.input_ids.device)
 
     @cached_property
     def boundaries(self) -> Tensor:
@@ -174,9 +175,3 @@ def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Any]:
 
 def _concatenate(arrays: Iterable[NDArray[Any]], dtype: type[np.generic]) -> NDArray[Any]:
     return np.concatenate([np.empty(0, dtype), *arrays], dtype=dtype, casting="unsafe")
-
-
-def _concatenated_ranges(lengths: Tensor) -> Tensor:
-    """0, 1, …, length − 1 for each length, one after the other."""
-    starts = lengths.cumsum(0) - lengths
-    return torch.arange(int(lengths.sum())) - starts.repeat_interleave(lengths)

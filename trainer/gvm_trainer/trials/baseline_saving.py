@@ -12,11 +12,12 @@ from typing import NamedTuple
 import numpy as np
 
 from gvm_api.cost import Prices
-from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_SAMPLES, Interval
 from gvm_tasks.datatypes.samples import Group, TrainingKey
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.factory.training import build_estimator, fitted_baseline
+from gvm_trainer.method.baselines.baseline import Baseline
+from gvm_trainer.method.estimator.advantages.base import RawReward, TwoSided
+from gvm_trainer.method.estimator.algorithms import rloo
 from gvm_trainer.method.estimator.weighting import Estimator, training_samples
 from gvm_trainer.method.prompt_work import PromptWork
 from gvm_trainer.trials.forecast import Rows, with_interval
@@ -40,12 +41,12 @@ class _Expense(NamedTuple):
         return max(float(self.squares[rows].mean()) - signal, 1e-30) * float(self.costs[rows].mean())
 
 
-def baseline_saving(spec: JobSpec, groups: Sequence[Group], pool: Pool, prices: Prices) -> Interval:
+def baseline_saving(groups: Sequence[Group], pool: Pool, prices: Prices) -> Interval:
     """The expense of groups divided by that of the fitted baseline. `pool` describes the samples of `groups`."""
     groups = [replace(group, accept_rate=float(pool.accepted.mean())) for group in groups]
     sides = [
-        [_expense(_estimator(spec, name, prices, groups, pool), groups, pool, prices, size) for size in _DIVISIONS]
-        for name in ("group", "weighted")
+        [_expense(Estimator(advantage=TwoSided(rloo)), groups, pool, prices, size) for size in _DIVISIONS],
+        [_expense(_fitted(groups, pool, prices), groups, pool, prices, size) for size in _DIVISIONS],
     ]
     # What different prompts' gradients have in common is the signal.
     gradients, m = sides[1][-1].gradients, len(groups)
@@ -54,17 +55,15 @@ def baseline_saving(spec: JobSpec, groups: Sequence[Group], pool: Pool, prices: 
     return with_interval(lambda rows: in_groups.of(rows, signal) / fitted.of(rows, signal), m)
 
 
-def _estimator(spec: JobSpec, baseline: str, prices: Prices, groups: Sequence[Group], pool: Pool) -> Estimator:
-    paths = {"model": {"path": spec.model.path}, "dataset": {"path": "probe"}, "rollout": {"maxResponseTokens": 1}}
-    parts = {"algorithm": {"name": "rloo", "baseline": baseline}, "allocation": {"policy": "gvm_auto"}}
-    estimator = build_estimator(JobSpec.model_validate(paths | parts), prices)
-    if (fitted := fitted_baseline(estimator)) is not None:
-        keys: list[TrainingKey] = [rollout.key for group in groups for rollout in group.rollouts]
-        sq_norms = dict(zip(keys, pool.sq_norms.ravel(), strict=True))
-        fitted.levels.observe(groups)
-        fitted.prepare(groups)
-        samples = training_samples(groups, estimator)
-        fitted.learn([], [(samples, np.array([sq_norms[sample.key] for sample in samples]))])
+def _fitted(groups: Sequence[Group], pool: Pool, prices: Prices) -> Estimator:
+    baseline = Baseline(prices=prices)
+    estimator = Estimator(advantage=RawReward(), baseline=baseline)
+    keys: list[TrainingKey] = [rollout.key for group in groups for rollout in group.rollouts]
+    sq_norms = dict(zip(keys, pool.sq_norms.ravel(), strict=True))
+    baseline.levels.observe(groups)
+    baseline.prepare(groups)
+    samples = training_samples(groups, estimator)
+    baseline.learn([], [(samples, np.array([sq_norms[sample.key] for sample in samples]))])
     return estimator
 
 
@@ -77,8 +76,8 @@ def _expense(estimator: Estimator, groups: Sequence[Group], pool: Pool, prices: 
         batch = [
             replace(g, rollouts=tuple(replace(g.rollouts[i], policy_version=version) for i in indices)) for g in groups
         ]
-        if (fitted := fitted_baseline(estimator)) is not None:
-            fitted.prepare(batch)
+        if estimator.baseline is not None:
+            estimator.baseline.prepare(batch)
         weights, is_trained = np.zeros(pool.accepted.shape), np.zeros(pool.accepted.shape, np.bool_)
         for sample in training_samples(batch, estimator):
             weights[places[sample.key]] = len(groups) * sample.weight * sample.advantages[0]

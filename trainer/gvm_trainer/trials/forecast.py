@@ -128,7 +128,10 @@ def _breadth_saving(single: _SingleSampleDesign, group_size: int) -> Interval:
     prompt_grads, m = pair_grads.mean(axis=1), len(pair_grads)
     signal = max(0.0, (np.square(prompt_grads.sum(axis=0)).sum() - np.square(prompt_grads).sum()) / (m * (m - 1)))
 
-    work, response, p_trained = single.work, pool.response_tokens, _trained_share(single, group_size)
+    # A group is trained on if it has an accepted response or, with a baseline, both verdicts.
+    rates, work, response = Rates.of(pool.accepted), single.work, pool.response_tokens
+    p = rates.values
+    p_trained = rates.after(rates.num_accepted) @ (1 - single.has_baseline * p**group_size - (1 - p) ** group_size)
     is_trained = p_trained[:, None] if single.has_baseline else pool.accepted
     training = prices.trained * is_trained * (work.trained_each[:, None] + response)
     prompt_cost = prices.prefilled * work.prefilled(group_size) + prices.trained * p_trained * work.trained_once
@@ -140,13 +143,6 @@ def _breadth_saving(single: _SingleSampleDesign, group_size: int) -> Interval:
         return float(group_expense / (max(_TINY, noise[rows].mean() - signal) * cost[rows].mean()))
 
     return with_interval(saving, m)
-
-
-def _trained_share(single: _SingleSampleDesign, group_size: int) -> FloatArray:
-    """[m] how likely a group of `group_size` is trained on: it needs an accepted response, or both verdicts."""
-    rates = Rates.of(single.pool.accepted)
-    p = rates.values
-    return rates.after(rates.num_accepted) @ (1 - single.has_baseline * p**group_size - (1 - p) ** group_size)
 
 
 def _ceiling_saving(single: _SingleSampleDesign) -> Interval:

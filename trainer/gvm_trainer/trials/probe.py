@@ -62,7 +62,7 @@ async def probe(loop: TrainingLoop) -> None:
         forecast, pool, prices, family=spec.algorithm.family, group_size=_group_size(spec)
     )
     if savings is not None:
-        saving = await asyncio.to_thread(baseline_saving, spec, groups, pool, prices)
+        saving = await asyncio.to_thread(baseline_saving, groups, pool, prices)
         savings = savings.model_copy(update={"baseline": saving})
     say(
         Probe(

@@ -5,12 +5,10 @@ import pytest
 from drawn_samples import named, rollout_of
 
 from gvm_api.cost import Prices
-from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.trials.baseline_saving import baseline_saving
 from gvm_trainer.trials.pool import Pool
 
-SPEC = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
 FREE_TRAINING = Prices(prefilled=0.0, trained=0.0)
 
 
@@ -32,7 +30,7 @@ def saving(rates, *, norm_ratio=1.0, levels=0.0, prices=FREE_TRAINING):
     ]
     lengths = {"response_tokens": np.ones((m, 4)), "prompt_tokens": np.ones(m)}
     pool = Pool(accepted=rewards > 0.5, sketches=sketches, features=np.zeros((m, 1)), **lengths)
-    return baseline_saving(SPEC, groups, pool, prices), rewards, pool.sq_norms
+    return baseline_saving(groups, pool, prices), rewards, pool.sq_norms
 
 
 @pytest.mark.parametrize("norm_ratio", [1.0, 9.0])

@@ -26,7 +26,6 @@ from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_ar
 from gvm_trainer.method.baselines.reward_levels import Levels, RewardLevels, low_and_span
 from gvm_trainer.method.baselines.thinning import expected_norm, kept_chances, noise_price, response_costs
 from gvm_trainer.method.baselines.weighted import UNFITTED, Responses, WeightedFit, fit_weighted
-from gvm_trainer.method.estimator.advantages.base import RawReward
 from gvm_trainer.method.migrations import upgraded_baseline
 
 Updates = Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
@@ -73,7 +72,8 @@ class Baseline:
     def __post_init__(self) -> None:
         self.levels = RewardLevels()
         self._prepared: dict[TrainingKey, _Prepared] = {}
-        self._rejected_share = 1.0
+        self.rejected_share = 1.0
+        """The share of the latest rejected responses that was to be trained on."""
         self.fit: WeightedFit | None = None
         self._kept: Responses | None = None
         self._sizes: list[int] = []
@@ -83,12 +83,8 @@ class Baseline:
         """The baseline that is in use, for the records."""
         if self.fit is None:
             return Decision(value="rate", reason="expected rewards, until the first update has measured gradients")
-        measured = {"norm_ratio": self.fit.norm_ratio, "rejected_trained": self.rejected_share()}
+        measured = {"norm_ratio": self.fit.norm_ratio, "rejected_trained": self.rejected_share}
         return Decision(value="weighted", reason="fitted on earlier iterations", measured=measured)
-
-    def rejected_share(self) -> float:
-        """The share of the latest rejected responses that was to be trained on. 1 at first."""
-        return self._rejected_share
 
     def prepare(self, groups: Sequence[Group]) -> None:
         """Give each judged response of an iteration its baseline, and decide which ones are trained on."""
@@ -129,8 +125,8 @@ class Baseline:
         """Write what has been learned into `directory`, if there is anything."""
         self.levels.save(directory)
         arrays = {} if self._kept is None else self._kept._asdict() | {"sizes": np.array(self._sizes)}
-        if arrays or self._rejected_share != 1.0:
-            save_arrays(directory / _FILE, **arrays, rejected_share=np.array([self._rejected_share]))
+        if arrays or self.rejected_share != 1.0:
+            save_arrays(directory / _FILE, **arrays, rejected_share=np.array([self.rejected_share]))
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. Without a file, nothing has been learned. Raises like `load_arrays`."""
@@ -138,7 +134,7 @@ class Baseline:
         self.levels.load(directory)
         try:
             if arrays := upgraded_baseline(load_arrays(directory / _FILE), _on_common_scale):
-                self._rejected_share = float(arrays["rejected_share"][0])
+                self.rejected_share = float(arrays["rejected_share"][0])
             if "sizes" in arrays:
                 self._sizes = arrays["sizes"].tolist()
                 self._refit(Responses(*(arrays[name] for name in Responses._fields)))
@@ -150,13 +146,13 @@ class Baseline:
         scale = levels.span * standardising_factor(group.accept_rate) if self.standardises else levels.span
         if self.equalises_sources:
             scale *= self.levels.equalising_factor(group.prompt.source)
-        others = group.rollouts if self.uses_others else ()
-        for rollout, reward, divisor in RawReward().grade(group.rollouts):
-            rewards = [r.reward for r in others if r is not rollout and r.reward is not None]
+        judged = [(rollout, rollout.reward) for rollout in group.rollouts if rollout.reward is not None]
+        for rollout, reward in judged:
+            rewards = [other_reward for other, other_reward in judged if self.uses_others and other is not rollout]
             expected = (levels.expected(group.accept_rate, rewards) - levels.low) / levels.span
             rate = min(max(expected, 0.0), 1.0)
             scaled_reward = (reward - levels.low) / levels.span - (expected - rate)
-            yield _Prepared(rollout, scaled_reward, rate, levels.verdict_weight, scale, 1 / divisor)
+            yield _Prepared(rollout, scaled_reward, rate, levels.verdict_weight, scale, 1 / len(judged))
 
     def _baseline_of(self, response: _Prepared) -> float:
         """A fit takes the rate for a chance of being right. As far as it is the prompt's level, it stays as it is."""
@@ -171,7 +167,7 @@ class Baseline:
         price = noise_price(norms * np.abs(np.clip(rewards, *_USUAL_REWARDS) - values), costs, sampling_cost)
         kept = kept_chances(norms * np.abs(rewards - values), costs, price)
         if (is_rejected := np.array([not r.rollout.is_accepted for r in responses])).any():
-            self._rejected_share = float(kept[is_rejected].mean())
+            self.rejected_share = float(kept[is_rejected].mean())
         return [
             response._replace(factor=1 / chance if self._uniform_draw(response.rollout) < chance else 0.0)
             for response, chance in zip(responses, kept.tolist(), strict=True)

@@ -1,7 +1,13 @@
-"""The reward to expect of a response, from its source, its prompt's estimated rate and its `other_responses`.
+"""The reward to expect of a response, from its source, its prompt's estimated rate and the prompt's other responses.
 
 Nothing here depends on the response itself. Levels come from earlier iterations. For a source that is new, each half of
-an iteration's prompts gets those of the other half.
+an iteration's prompts gets those of the other half. The prompt's other responses then correct the prediction:
+
+    expected = (s·predicted + Σ others' rewards)/(s + number of others)
+
+The prediction counts as s = (1 − c)/c responses, where c is the correlation between its errors on two responses to one
+prompt. That is the best linear estimate. If the errors are unrelated, the others are ignored. If the level of the
+reward depends on the prompt, their mean is used, as in RLOO.
 """
 
 import math
@@ -17,16 +23,12 @@ from numpy.typing import NDArray
 
 from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
-from gvm_trainer.method.baselines.other_responses import (
-    FIRST_CORRELATION,
-    covariance_within,
-    measure_correlation,
-    weight_of_each,
-)
 from gvm_trainer.method.selection.reward_spread import is_ordinary
 
 _NUM_ITERATIONS, _FEWEST, _MOST = 4, 256, 4096
 """A source's levels come from the responses of this many iterations, within these bounds on their number."""
+_FIRST_CORRELATION, _FIRST_PAIRS = 0.5, 8.0
+"""c until it has been measured, and the number of pairs that this guess counts as."""
 _FILE = "reward-levels.safetensors"
 
 
@@ -39,8 +41,8 @@ class Levels(NamedTuple):
     worse: float = 0.0
     better: float = 1.0
     """The mean rewards of the two kinds of responses between which p̂ decides, see `Group.better_rollouts`."""
-    correlation: float = FIRST_CORRELATION
-    """c of `other_responses`."""
+    correlation: float = _FIRST_CORRELATION
+    """c, see above."""
     prompt_share: float = 0.0
     """The share of the rewards' variance that lies between prompts and that acceptance does not explain. 0 as long as
     no prompt has had two samples."""
@@ -55,7 +57,8 @@ class Levels(NamedTuple):
         """The reward to expect at this p̂, given the rewards of the prompt's other responses."""
         predicted = self.worse + (self.better - self.worse) * rate
         errors = (min(max(reward, self.limits[0]), self.limits[1]) - predicted for reward in others)
-        return predicted + weight_of_each(self.correlation, len(others)) * sum(errors)
+        weight = self.correlation / (1.0 + self.correlation * (len(others) - 1)) if others else 0.0  # 1/(s + others)
+        return predicted + weight * sum(errors)
 
 
 class RewardLevels:
@@ -117,8 +120,8 @@ def measure_levels(rows: FloatArray) -> Levels:
         return levels
     beyond_verdict = rewards - np.where(is_accepted, accepted, rejected)
     return levels._replace(
-        correlation=measure_correlation(prompts, rewards - worse - (better - worse) * rates),
-        prompt_share=max(covariance_within(2 * prompts + is_accepted, beyond_verdict), 0.0) / variance,
+        correlation=_measure_correlation(prompts, rewards - worse - (better - worse) * rates),
+        prompt_share=max(_covariance_within(2 * prompts + is_accepted, beyond_verdict), 0.0) / variance,
         verdict_weight=_verdict_weight(prompts, (rewards - low) / span),
         has_both_verdicts=0 < is_accepted.sum() < is_accepted.size,
         limits=(float(rewards.min()) - span, float(rewards.max()) + span),
@@ -130,6 +133,22 @@ def low_and_span(rewards: FloatArray, is_accepted: NDArray[np.bool_]) -> tuple[f
     rejected, accepted = _means(rewards, is_accepted)
     span = max(accepted - rejected, float(rewards.std())) if np.ptp(rewards) else 1.0
     return rejected + (accepted - rejected - span) * float(is_accepted.mean()), span
+
+
+def _measure_correlation(prompts: NDArray[np.intp], errors: FloatArray) -> float:
+    """c from the errors of predicted rewards, and the number of each one's prompt."""
+    num_pairs = errors.size - np.unique(prompts).size  # about this many are independent
+    if not errors.any():
+        return _FIRST_CORRELATION
+    measured = _covariance_within(prompts, errors) / float(np.mean(errors**2))
+    correlation = (num_pairs * measured + _FIRST_PAIRS * _FIRST_CORRELATION) / (num_pairs + _FIRST_PAIRS)
+    return min(max(correlation, 0.0), 1.0)
+
+
+def _covariance_within(prompts: NDArray[np.intp], values: FloatArray) -> float:
+    """The mean product of two values of the same prompt. 0 if no prompt has two."""
+    sizes, sums, squares = (np.bincount(prompts, weights) for weights in (None, values, values**2))
+    return float((sums**2 - squares).sum() / max((sizes * (sizes - 1)).sum(), 1))
 
 
 def _verdict_weight(prompts: NDArray[np.intp], scaled_rewards: FloatArray) -> float:

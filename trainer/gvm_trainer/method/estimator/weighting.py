@@ -13,11 +13,12 @@ With m prompts in the mini-batch (including those without samples) and a constan
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Literal, NamedTuple, Protocol
+from typing import Literal, NamedTuple
 
 from gvm_api.selection import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
+from gvm_trainer.method.baselines.baseline import Baseline
 from gvm_trainer.method.estimator.advantages.base import Advantage
 
 Strata = list[tuple[float, tuple[Rollout, ...]]]
@@ -38,22 +39,12 @@ class StoredResponse:
     iteration: int
 
 
-class FittedBaseline(Protocol):
-    """A baseline that is learned from earlier iterations, and has been prepared for the rollouts of this one."""
-
-    def factor(self, rollout: Rollout) -> float:
-        """The factor on a rollout's weight; 0 leaves it out."""
-
-    def subtract_from(self, sample: TrainingSample) -> TrainingSample:
-        """The sample with the baseline subtracted from its advantages."""
-
-
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Estimator:
     """How rollouts become a gradient estimate. Fixed before any of them is drawn."""
 
     advantage: Advantage
-    baseline: FittedBaseline | None = None
+    baseline: Baseline | None = None
     """Subtracted from the advantages, if they are plain rewards. It is fitted again after each iteration."""
     weighting: Weighting = "prompt_mean"
     strata: Callable[[Group], Strata] = single_stratum
@@ -124,7 +115,10 @@ def training_samples(
     for group, rollout, advantage, share in kept:
         thinning, num_prompts = (1.0, 1) if baseline is None else (baseline.factor(rollout), group_size)
         weight = share * thinning / tokens(rollout) * num_prompts * (num_new / num_all) * scale
-        samples.append(_training_sample(group, rollout, advantage, weight, estimator))
+        sample = TrainingSample.of(group.prompt, rollout, advantage=advantage, weight=weight)
+        if estimator.old_logprobs == "learner" and rollout.score is not None:
+            sample = replace(sample, old_logprobs=rollout.score.logprobs)
+        samples.append(sample if baseline is None else baseline.subtract_from(sample))
     for stored in replayed:
         weight = 1.0 / (num_all if is_token_mean else num_all * tokens(stored.rollout)) * scale
         sample = TrainingSample.of(stored.prompt, stored.rollout, advantage=1.0, weight=weight)
@@ -162,14 +156,3 @@ def _is_trained_on(graded: _Graded, estimator: Estimator) -> bool:
     if estimator.baseline is not None:  # the advantage is still the reward, so 0 does not mean "no gradient"
         return bool(estimator.baseline.factor(graded.rollout))
     return graded.advantage != 0.0 or estimator.keeps_zero_advantage
-
-
-def _training_sample(
-    group: Group, rollout: Rollout, advantage: float, weight: float, estimator: Estimator
-) -> TrainingSample:
-    sample = TrainingSample.of(group.prompt, rollout, advantage=advantage, weight=weight)
-    if estimator.baseline is not None:
-        sample = estimator.baseline.subtract_from(sample)
-    if estimator.old_logprobs == "learner" and rollout.score is not None:
-        return replace(sample, old_logprobs=rollout.score.logprobs)
-    return sample

@@ -12,7 +12,6 @@ from gvm_tasks.datatypes.samples import SampledBatch, SamplingPlan
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.method.predictor.groups import Forecast, GroupPredictor, results_of
-from gvm_trainer.method.schedules.requests import SamplingSettings
 from gvm_trainer.method.tuning.reading import Reading
 from gvm_trainer.method.tuning.tuner import Tuner
 from gvm_trainer.records.reporter import Reporter
@@ -44,21 +43,18 @@ class BudgetedPrediction:
         """See `Schedule.anticipated`."""
         return self.predictor.anticipated()
 
-    async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
-        """The settings with the predictions."""
+    async def predict(self, prompts: Sequence[Prompt], group_size: int, iteration: int) -> tuple[list[float], ...]:
+        """The prompts' rates, and their disagreements. Each is empty until there are results to predict it from."""
         predictor, reading = self.predictor, _NO_RESULTS
         with self.reporter.timed("score"):
             forecast = predictor.begin(prompts, iteration)
             if forecast.by_tokens is not None:
-                reading = self.tuner.reading(prompts, settings.group_size, forecast.by_tokens, predictor.evidence)
+                reading = self.tuner.reading(prompts, group_size, forecast.by_tokens, predictor.evidence)
             self._read = forecast.unread(range(len(prompts)))[:: reading.stride] if reading.stride else []
             await predictor.read(forecast, self._read, self._hidden_states)
             self._forecasts[iteration], self._reading = forecast, reading
-            return replace(
-                settings,
-                predicted_rates=_as_tuple(predictor.rates(forecast)),
-                predicted_disagreements=_as_tuple(predictor.disagreements(forecast)),
-            )
+            predicted = predictor.rates(forecast), predictor.disagreements(forecast)
+            return tuple([] if values is None else values.tolist() for values in predicted)
 
     async def follow(self, plan: SamplingPlan) -> SamplingPlan:
         """Also read some of the chosen prompts, to find out what hidden states would predict."""
@@ -105,7 +101,3 @@ class BudgetedPrediction:
         features = await self.collective.call(self.collective.engine.prompt_features, token_ids)
         assert features is not None, "the leader gets the result"
         return features
-
-
-def _as_tuple(rates: np.ndarray | None) -> tuple[float, ...]:
-    return () if rates is None else tuple(rates.tolist())

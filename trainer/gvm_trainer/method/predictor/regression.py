@@ -8,7 +8,7 @@ carry the posterior's precision matrix from one batch to the next.
 """
 
 import logging
-from dataclasses import astuple, dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -34,7 +34,6 @@ _FAR = 5.0
 _SMALLEST_SPREAD = 1e-6
 """A feature with less spread relative to its size is treated as constant."""
 
-_NAMES = ("centre", "scale", "mean", "precision")
 _MAX_STEPS, _MAX_HALVINGS = 50, 20
 _CLOSE = 1e-6
 """Newton's method stops when a step improves the objective by less than this, in nats."""
@@ -127,7 +126,7 @@ class Predictor:
     def save(self, directory: Path) -> None:
         """Write the state into `directory`, if there is any."""
         if self._learnt is not None:
-            save_arrays(directory / self._file, **dict(zip(_NAMES, astuple(self._learnt), strict=True)))
+            save_arrays(directory / self._file, **asdict(self._learnt))
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. Without a file, nothing has been learned.
@@ -135,7 +134,7 @@ class Predictor:
         Raises:
             ValueError: the file is damaged.
         """
-        arrays = load_arrays(directory / self._file, *_NAMES)
+        arrays = load_arrays(directory / self._file, "centre", "scale", "mean", "precision")
         self._learnt = _FittedState(**arrays) if arrays else None
 
     def _forget_other_features(self, features: npt.NDArray[np.floating]) -> None:

@@ -1,31 +1,16 @@
 """The schedules' requests to the allocator."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Literal
 
 from gvm_api import wire
-from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
 
 
 def chooses_by_spread(spec: JobSpec) -> bool:
     """Whether the run chooses broadly among the prompts whose rewards are likely to differ."""
     return spec.allocation.selects and (spec.algorithm.fits_baseline or spec.algorithm.needs_groups)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SamplingSettings:
-    """What the learner tells the allocator about an iteration, besides its prompts. See `wire.RulesRequest`."""
-
-    focus: float = 0.0
-    """0 under other policies than gvm_auto."""
-    group_size: int = 1
-    """How many samples to ask for where the policy would draw a single one. Records call it `width`."""
-    predicted_rates: Sequence[float] = ()
-    predicted_disagreements: Sequence[float] = ()
-    decisions: dict[str, Decision] = field(default_factory=dict)
-    """The decisions behind these settings, for the iteration's record."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, Sampli
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.method.predictor.prediction import BudgetedPrediction
 from gvm_trainer.method.schedules.base import Schedule
-from gvm_trainer.method.schedules.requests import Requests, SamplingSettings
+from gvm_trainer.method.schedules.requests import Requests
 from gvm_trainer.method.selection.focus import Focus
 from gvm_trainer.method.selection.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.method.tuning.tuner import Tuner
@@ -37,11 +37,43 @@ class Sequential(Schedule):
         self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int, num_pending: int = 0
     ) -> SamplingPlan:
         """See `Schedule.plan`."""
-        requests = Requests(self.spec, iteration, policy_version, num_pending)
-        settings = self._settings(len(prompts))
-        if self.predictor is not None:
-            settings = await self.predictor.predict(prompts, settings, iteration)
-        plan = await self._plan(prompts, settings, requests)
+        ids, focus = [prompt.id for prompt in prompts], 0.0
+        group_size, decisions = self.tuner.for_sampling(len(prompts)) if self.tuner else (1, {})
+        if self.spec.allocation.selects:
+            focus = self.focus.value
+            decisions |= {"focus": decision} if (decision := self.focus.decide()) else {}
+        rates, disagreements = (
+            await self.predictor.predict(prompts, group_size, iteration) if self.predictor else ([], [])
+        )
+        with self.reporter.timed("plan"):
+            request = Requests(self.spec, iteration, policy_version, num_pending).rules(
+                ids,
+                seed=self.spec.algorithm.seed,
+                predicted_rates=rates,
+                predicted_disagreements=disagreements,
+                costs=None if self.tuner is None else self.tuner.costs(group_size),
+                sources=[prompt.source for prompt in prompts],
+                focus=focus,
+                known=self.known_rates.results_for(ids) if self.known_rates else ((), ()),
+            )
+            answer = await self.allocator.rules(request)
+        if answer.bound:
+            logger.warning("iteration %d: %s", iteration, answer.bound)
+        plan = SamplingPlan(
+            iteration=iteration,
+            policy_version=policy_version,
+            groups=groups_with_rules(prompts, answer, rates, disagreements),
+            sizes=answer.first_rounds,
+            figures=PlanFigures(
+                policy=answer.policy,
+                num_explored=answer.num_explored,
+                prior=answer.prior,
+                prior_strength=answer.prior_strength,
+                width=group_size,
+                focus=focus,
+                decisions=decisions,
+            ),
+        )
         return plan if self.predictor is None else await self.predictor.follow(plan)
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
@@ -68,47 +100,6 @@ class Sequential(Schedule):
         if self.spread.has_widened and self.predictor is not None:
             self.predictor.forget(batch)
         return replace(batch, groups=groups)
-
-    def _settings(self, num_prompts: int) -> SamplingSettings:
-        """The group size and the focus."""
-        settings = SamplingSettings() if self.tuner is None else self.tuner.for_sampling(num_prompts)
-        if not self.spec.allocation.selects:
-            return settings
-        decisions = {} if (decision := self.focus.decide()) is None else {"focus": decision}
-        return replace(settings, focus=self.focus.value, decisions=settings.decisions | decisions)
-
-    async def _plan(self, prompts: Sequence[Prompt], settings: SamplingSettings, requests: Requests) -> SamplingPlan:
-        ids = [prompt.id for prompt in prompts]
-        with self.reporter.timed("plan"):
-            request = requests.rules(
-                ids,
-                seed=self.spec.algorithm.seed,
-                predicted_rates=settings.predicted_rates,
-                predicted_disagreements=settings.predicted_disagreements,
-                costs=None if self.tuner is None else self.tuner.costs(settings.group_size),
-                sources=[prompt.source for prompt in prompts],
-                focus=settings.focus,
-                known=self.known_rates.results_for(ids) if self.known_rates else ((), ()),
-            )
-            answer = await self.allocator.rules(request)
-        if answer.bound:
-            logger.warning("iteration %d: %s", requests.iteration, answer.bound)
-        figures = PlanFigures(
-            policy=answer.policy,
-            num_explored=answer.num_explored,
-            prior=answer.prior,
-            prior_strength=answer.prior_strength,
-            width=settings.group_size,
-            focus=settings.focus,
-            decisions=settings.decisions,
-        )
-        return SamplingPlan(
-            iteration=requests.iteration,
-            policy_version=requests.policy_version,
-            groups=groups_with_rules(prompts, answer, settings.predicted_rates, settings.predicted_disagreements),
-            sizes=answer.first_rounds,
-            figures=figures,
-        )
 
 
 def _judged(group: Group) -> JudgedGroup:

@@ -23,7 +23,7 @@ class Selection(NamedTuple):
     exploration: float
 
     def sampled_shares(self, priority: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
-        """See `CostModel.sampled_shares`. They add up to `chosen`."""
+        """How much of each kind of prompt is sampled, `chosen` in all. `shares` are the kinds' parts of all prompts."""
         priority = np.maximum(priority, 1e-9)
         weights = priority**PREDICTED_POWER
         if self.is_broad:
@@ -90,8 +90,3 @@ class CostModel:
     def cost(self) -> float:
         """Cost of the iteration's samples if prompts were chosen at random."""
         return self.num_samples * float(self.sample_cost(self.rates).mean())
-
-    def sampled_shares(self, benefit: FloatArray, shares: FloatArray) -> FloatArray:
-        """How much of each kind of prompt the allocator samples. `shares` are the kinds' fractions of all prompts."""
-        chosen = self.num_samples / self.group_size / self.rates.size
-        return self.selection.sampled_shares(benefit, shares, chosen=min(chosen, 1.0))

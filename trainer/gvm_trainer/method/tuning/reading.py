@@ -89,24 +89,21 @@ def best_stride(model: CostModel, explained: float) -> tuple[int, float]:
     )
     benefit, cost = model.benefit(rates), model.of_prompts(subset[:, None]).sample_cost(rates)
     # An unread prompt is chosen by the mean of what reading it could have shown.
-    read, unread = (benefit.ravel(), cost.ravel()), (benefit.mean(axis=1), cost.mean(axis=1))
-    without_reading = _mean_benefit_and_cost(model, read, unread, share_read=0.0)
+    benefit, cost = (np.concatenate([drawn.ravel(), drawn.mean(axis=1)]) for drawn in (benefit, cost))
+    chosen = min(model.num_samples / model.group_size / m, 1.0)
+
+    def benefit_and_cost(share_read: float) -> tuple[float, float]:
+        """The means for a sample of the prompts that the job's policy would choose."""
+        shares = np.repeat([share_read / rates.size, (1.0 - share_read) / subset.size], (rates.size, subset.size))
+        taken = model.selection.sampled_shares(benefit, shares, chosen=chosen)
+        return float(np.average(benefit, weights=taken)), float(np.average(cost, weights=taken))
+
+    without_reading = benefit_and_cost(0.0)
     savings = {}
     for stride in STRIDES:
-        with_reading = _mean_benefit_and_cost(model, read, unread, share_read=1.0 / stride)
+        with_reading = benefit_and_cost(1.0 / stride)
         reading = model.prices.prefilled * float(model.prompt_tokens.sum()) / stride + model.prices.hand_over
         gain = (with_reading[0] / with_reading[1] * without_reading[1] / without_reading[0]) ** _GAIN_EXPONENT
         savings[stride] = gain / (1.0 + reading / (model.num_samples * with_reading[1]))
     stride = max(savings, key=lambda candidate: savings[candidate])
     return (stride, savings[stride]) if savings[stride] >= _WORTHWHILE else (0, 1.0)
-
-
-def _mean_benefit_and_cost(
-    model: CostModel, read: tuple[FloatArray, FloatArray], unread: tuple[FloatArray, FloatArray], *, share_read: float
-) -> tuple[float, float]:
-    """Mean benefit and cost of a sample of the prompts that the job's policy would choose."""
-    benefit, cost = (np.concatenate(pair) for pair in zip(read, unread, strict=True))
-    sizes = (read[0].size, unread[0].size)
-    shares = np.repeat([share_read / sizes[0], (1.0 - share_read) / sizes[1]], sizes)
-    taken = model.sampled_shares(benefit, shares)
-    return float(np.average(benefit, weights=taken)), float(np.average(cost, weights=taken))

@@ -16,12 +16,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from gvm_api import wire
 from gvm_api.cost import Prices
+from gvm_api.iteration import Decision
 from gvm_api.selection import selected_group_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
@@ -31,7 +32,6 @@ from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arr
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.method.baselines.baseline import Baseline
 from gvm_trainer.method.predictor.correction import Evidence
-from gvm_trainer.method.schedules.requests import SamplingSettings
 from gvm_trainer.method.tuning.cost_model import CostModel, Selection
 from gvm_trainer.method.tuning.duplicates import duplicate_probability
 from gvm_trainer.method.tuning.group_size import baseline_group_size, cheapest_group_size
@@ -43,6 +43,13 @@ _FEW_RESPONSES = 16
 """Fewer recent accepted responses say too little about how often they are duplicates."""
 
 _LENGTHS_FILE, _DUPLICATES_FILE, _SAMPLED_FILE = "reading.safetensors", "alikeness.safetensors", "sampled.safetensors"
+
+
+class SamplingSettings(NamedTuple):
+    """How many samples to ask for where the policy would draw a single one, and why. Records call that `width`."""
+
+    group_size: int
+    decisions: dict[str, Decision]
 
 
 class Tuner:
@@ -76,7 +83,7 @@ class Tuner:
         allocation = self._spec.allocation
         rates, prompt_tokens = self._sampled[0], self._sampled[1:]
         if not allocation.selects:
-            return SamplingSettings()
+            return SamplingSettings(1, {})
         decision = None
         duplicates, num_accepted = self._duplicates.tolist()
         p_duplicate = duplicates / num_accepted if num_accepted else 1.0
@@ -95,8 +102,8 @@ class Tuner:
                 prompt_share=max((each.prompt_share for each in self._baseline.levels.by_source.values()), default=0.0),
             )
         if decision is None:
-            return SamplingSettings()
-        return SamplingSettings(group_size=int(decision.value or 1), decisions={"width": decision})
+            return SamplingSettings(1, {})
+        return SamplingSettings(int(decision.value or 1), {"width": decision})
 
     def reading(self, prompts: Sequence[Prompt], group_size: int, rates: FloatArray, evidence: Evidence) -> Reading:
         """The prompts to read. `rates` are predicted without reading, and `group_size` is that of `for_sampling`."""
@@ -119,7 +126,7 @@ class Tuner:
 
     def costs(self, group_size: int) -> wire.SampleCosts:
         """The sample costs to send to the allocator."""
-        rejected_share = 1.0 if self._baseline is None else self._baseline.rejected_share()
+        rejected_share = 1.0 if self._baseline is None else self._baseline.rejected_share
         return wire.SampleCosts(rejected_share=rejected_share, width=group_size)
 
     def observe_samples(self, groups: Sequence[Group]) -> None:
@@ -161,7 +168,7 @@ class Tuner:
             rejected_tokens=rejected,
             num_samples=self._spec.allocation.samples_per_prompt * num_prompts,
             estimator=self._estimator,
-            rejected_share=0.0 if self._baseline is None else self._baseline.rejected_share(),
+            rejected_share=0.0 if self._baseline is None else self._baseline.rejected_share,
             prices=self._prices,
             selection=self._selection,
         )

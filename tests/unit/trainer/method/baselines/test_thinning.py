@@ -79,7 +79,7 @@ def test_the_expected_result_is_rarely_trained_on_whether_it_is_accepted_or_not(
     trained = [int(sample.key[0]) for sample in iterate(dear, groups)]
     assert trained[:40] == list(range(40))
     assert 10 < len(trained) - 40 < 120
-    assert (dear.baseline.rejected_share() < 0.3) == is_hard
+    assert (dear.baseline.rejected_share < 0.3) == is_hard
     unthinned = estimator(FREE_TRAINING), estimator(None)
     assert [len(iterate(each, groups)) for each in unthinned] == [400, 400]
 
@@ -128,7 +128,7 @@ def test_odd_iterations_leave_finite_weights_and_resume_exactly(rewards: list, t
     iterate(made, groups_of(rewards))
     made.baseline.save(tmp_path)
     resumed.baseline.load(tmp_path)
-    assert resumed.baseline.rejected_share() == made.baseline.rejected_share()
+    assert resumed.baseline.rejected_share == made.baseline.rejected_share
     for rate in (0.0, 0.3, 1.0):
         samples = samples_of(made, groups := groups_of([1.0] + [0.0] * 50, rate))
         assert np.isfinite([sample.weight * sample.advantages[0] for sample in samples]).all()
