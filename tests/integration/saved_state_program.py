@@ -54,7 +54,7 @@ def save_as_0_1_0(engine, gang, directory):
 
 
 def save_as_0_2_0(engine, gang, directory):
-    with mock.patch.object(optimizer_state, "_link_round_robin"):
+    with mock.patch.object(optimizer_state, "link_round_robin"):
         save_state(engine, gang, directory, num_updates=2).result()
     rank_file = directory / f"state/{gang.rank:04}.pt"
     torch.save({key: value for key, value in torch.load(rank_file).items() if key != "is_linked"}, rank_file)

@@ -26,9 +26,9 @@ from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.checkpoints.migrations.loss_unit import with_loss_unit
+from gvm_trainer.checkpoints.migrations.unrecorded import date_warnings
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
-from gvm_trainer.checkpoints.pins import date_warnings
 from gvm_trainer.checkpoints.room import Sizes, check_room
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.factory.training import build_estimator, build_schedule, open_extensions

@@ -19,7 +19,7 @@ from gvm_api.outages import OutageError
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_runs.disk.checksums import write_sums
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpoints.inputs import UNRECORDED
+from gvm_trainer.checkpoints.migrations.unrecorded import UNRECORDED
 from gvm_trainer.checkpoints.mirror import bucket, restoring
 from gvm_trainer.checkpoints.mirror.bucket import MirrorError, connect
 from gvm_trainer.checkpoints.mirror.uploading import TakenError

@@ -4,10 +4,9 @@ A job only takes a checkpoint of another run if nothing differs that changes wha
 `continuation.check_settings` has compared it with the settings that the run last accepted.
 """
 
-import re
 import secrets
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from gvm_api.errors import InvalidInputError, SpecProblem, joined
 from gvm_api.job_file import changes
@@ -19,15 +18,9 @@ from gvm_runs.adjustments import is_asked_for
 from gvm_runs.directory import replace_file
 from gvm_runs.history import HISTORY
 from gvm_runs.inputs import RunInputs
-from gvm_trainer.checkpoints.inputs import (
-    OTHER_EXAMPLES,
-    RESTORE,
-    UNRECORDED,
-    check_inputs,
-    replaced_models,
-    same_models,
-)
+from gvm_trainer.checkpoints.inputs import OTHER_EXAMPLES, RESTORE, check_inputs, replaced_models, same_models
 from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
+from gvm_trainer.checkpoints.migrations.unrecorded import UNRECORDED, may_have_moved
 from gvm_trainer.checkpoints.public_job import public_content
 from gvm_trainer.process.termination import as_invalid_input
 
@@ -38,10 +31,6 @@ _SFT = (
     *(f"spec.sft.{name}" for name in ("steps", "batchSize", "learningRate", "contextFields", "reasoningField")),
 )
 _NEVER_CHANGES = (POLICY_PATH, "spec.algorithm.seed", *_SFT)
-_MODEL_NAME = re.compile(
-    r"([^/]+/)?((checkpoints/)?(final|best|iteration-[0-9]+/model)|checkpoint-[0-9]+|global_step_[0-9]+/.+)$|[^/]*$"
-)
-"""The end of a path that names a model. All runs of gvm, TRL or verl name theirs alike, so the run's folder counts."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -103,7 +92,7 @@ class Identity:
 
     def _model_differences(self, paths: list[changes.Change]) -> dict[str, str]:
         if self.inputs is None or (recorded := self._recorded_inputs()) is None:
-            return {change.field: change.values for change in paths if not _may_have_moved(change.before, change.now)}
+            return {change.field: change.values for change in paths if not may_have_moved(change.before, change.now)}
         changed = {path.field: path.values for path in paths if path.field not in same_models(recorded, self.inputs)}
         replaced = {} if self.is_same_run else replaced_models(recorded, self.inputs)
         return changed | {field: f"a model with other weights than {path!r} has" for field, path in replaced.items()}
@@ -138,8 +127,11 @@ def check_identity(job: GVMTrainingJob, inputs: RunInputs, run_dir: Path, checkp
         inputs_text=_text(checkpoint / RunInputs.FILE),
         inputs=comparable(inputs, _text(checkpoint / ORIGIN)),
     )
-    if not checkpoint_run_id and not _is_readable(identity.job_text):
-        return ""  # such a run continues with the job as it is now
+    if not checkpoint_run_id:
+        try:
+            parse_job(identity.job_text, source=JOB, is_recorded=True, skips_unknown=True)
+        except InvalidJobError:
+            return ""  # such a run continues with the job as it is now
     warning = identity.check(
         job, field="spec.storage", fix="start anew with gvm run FILE --new, or as a job with another name"
     )
@@ -153,22 +145,5 @@ def run_id(folder: Path) -> str:
     return _text(folder / RUN_ID).strip()
 
 
-def _is_readable(text: str) -> bool:
-    try:
-        parse_job(text, source=JOB, is_recorded=True, skips_unknown=True)
-    except InvalidJobError:
-        return False
-    return True
-
-
 def _text(file: Path) -> str:
     return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
-
-
-def _may_have_moved(before: str | None, now: str | None) -> bool:
-    """For runs without fingerprints: whether two paths end alike, and are not both hub IDs."""
-    if not (before and now):
-        return False
-    old, new = (_MODEL_NAME.search(str(PurePosixPath(path))) for path in (before, now))
-    is_alike = old is not None and new is not None and old[0] == new[0]
-    return is_alike and any(path.count("/") != 1 or path.startswith((".", "/")) for path in (before, now))

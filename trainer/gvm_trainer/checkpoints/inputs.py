@@ -6,11 +6,6 @@ from gvm_api.spec.job import POLICY_PATH
 from gvm_host.model_fingerprint import changed_files
 from gvm_runs.inputs import ModelInput, RunInputs
 
-UNRECORDED = SpecProblem(
-    "",
-    "the run has no record of its inputs, so whether its local models and evaluation sets have changed cannot be "
-    "checked; they are recorded from now on",
-)
 OTHER_EXAMPLES = "the examples are not those with which this run started"
 RESTORE = "restore them, or start anew with gvm run FILE --new, or as a job with another name"
 

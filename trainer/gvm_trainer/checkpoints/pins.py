@@ -6,7 +6,6 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from gvm_api.errors import SpecProblem
 from gvm_api.job_file.resolution import as_learner_continues
 from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
@@ -42,12 +41,3 @@ def with_mirrored_settings(
     with mirror_outage() as outage:
         started = asyncio.run(job_in_mirror(connect(job.spec.storage.mirror), outage))
     return job if started is None else as_learner_continues(job, started)
-
-
-def date_warnings(pins: RunPins, run_dir: Path) -> list[SpecProblem]:
-    """A warning if the chat template gets a date that the checkpoint to resume from has not recorded."""
-    recorded, date = pins_of_run(RunDirectory(run_dir)), pins.template_date
-    if recorded is None or date is None or recorded.template_date == date:
-        return []
-    reason = "the chat template contains the date, and the checkpoint has no record of the day on which the run began"
-    return [SpecProblem("", reason, f"from now on its prompts have {date:%Y-%m-%d}")]

@@ -29,31 +29,12 @@ from gvm_runs.verdicts.good_models import GoodModels
 from gvm_trainer.allocation.journal import JournalEntry
 from gvm_trainer.checkpoints.identity import record_identity
 from gvm_trainer.checkpoints.migrations.checksums import damage
+from gvm_trainer.checkpoints.migrations.formats import FORMAT
 from gvm_trainer.checkpoints.migrations.loop_state import upgraded_loop_state
 from gvm_trainer.checkpoints.saved_batch import SavedBatch, SavedPlan
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
 
 logger = logging.getLogger(__name__)
-
-FORMAT = 13
-"""Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and convert the older
-ones in `migrations`. Each format lacks what the later ones have added:
-
-    format  release  added
-    13      0.14.0   open iterations as `sampled` and `planned`, whose prompts are named by ID
-    12      0.13.0   `pins` in place of `conventions`, the questions kept for evaluation, graded rewards, open plans
-    11      0.12.0   the levels and the ranges of rewards by source, and the group size so far
-    10      0.11.0   recent rewards instead of their range, and which groups were useful
-    9       0.10.0   the content hashes of sft's examples, a template's date, and prompts' tools and template arguments
-    8       0.9.0    `conventions` in gvm_checkpoint.json
-    7       0.8.0    sft and history.json
-    6       0.7.0    checkpoints from a stop, and findings about answers
-    5       0.6.0    recorded inputs, and the known rates themselves instead of their checksum
-    4       0.5.0    job.yaml and run-id
-    3       0.4.0    episodes, parts of rewards, mixtures, and another layout of stored responses
-    2       0.3.0    the loss mask of rollouts
-    1       0.2.0    a state by parameter name, instead of DeepSpeed's own files and ranks.pt
-"""
 
 _LOOP, _DAMAGED = "loop.json", ".damaged"
 
@@ -62,7 +43,7 @@ class LoopState(Contract):
     """The state of the loop after an iteration."""
 
     format: Annotated[int, Field(le=FORMAT)] = 0
-    """Version of the whole checkpoint, which `Checkpoints.save` sets. 0 if the file states none."""
+    """Version of the whole checkpoint, which `Checkpoints.save` sets. See `FORMAT`."""
     iteration: int
     step: int
     samples_total: int
@@ -231,7 +212,7 @@ class Checkpoints:
             linked = best if self.good is None else self.good.best(iterations)
             self._link_best(linked if self.keep_best and linked in iterations else None)
             for iteration in set(iterations) - self.kept(iterations) - self._held:
-                _delete(self._run.checkpoint(iteration))
+                self.delete(iteration)
             self.remaining = sorted(self.kept(self.iterations()))
 
     def delete(self, iteration: int) -> None:

@@ -18,5 +18,5 @@ def check_extractable(checkpoint: Path, spec: JobSpec) -> None:
 
 
 def _format(checkpoint: Path) -> int:
-    """See `gvm_trainer.checkpoints.store.FORMAT`. 0 if the checkpoint states none."""
+    """See `gvm_trainer.checkpoints.FORMAT`. 0 if the checkpoint states none."""
     return int(json.loads((checkpoint / "loop.json").read_bytes()).get("format", 0))

@@ -35,7 +35,7 @@ Write = Callable[[Path, dict[str, Tensor]], None]
 
 def save_optimizer(engine: Any, directory: Path, write: Write) -> None:
     """Write master weights and moments. Each rank passes copies of a share of the parameters to `write`."""
-    _link_round_robin(engine)
+    link_round_robin(engine)
     _create_moments(engine, num_steps=None)
     gathered = (
         {f"{name}/{kind}": _gather_tensor(engine, parameter, kind) for kind in (MASTER, *MOMENTS)}
@@ -59,24 +59,23 @@ def write_share(gathered: Iterator[dict[str, Tensor]], directory: Path, write: W
         write(directory / f"{rank:04}-{number:04}.safetensors", share)
 
 
-def load_optimizer(
-    engine: Any, directory: Path, *, num_steps: int, is_linked: bool = True, saved: Iterator[Saved] | None = None
-) -> None:
+def load_optimizer(engine: Any, directory: Path, *, num_steps: int, saved: Iterator[Saved] | None = None) -> None:
     """Restore master weights, moments after `num_steps` steps, and the weights in the model's type.
 
-    `is_linked` is false for files that were written without `_link_round_robin`. `saved` replaces `read_tensors`.
+    `saved` replaces `read_tensors`.
 
     Raises:
         InvalidInputError: the files do not contain everything, or are those of another model.
     """
-    if is_linked:
-        _link_round_robin(engine)
-    _restore(engine, saved or read_tensors(directory), directory, num_steps=num_steps)
-    if not is_linked and _link_round_robin(engine):
-        # The same wrong links put the partitions back as they were, but not the model's own weights.
-        _create_moments(engine, num_steps=None)
-        for _, parameter in _trained_parameters(engine.module):
-            _set_weight(parameter, _gather_tensor(engine, parameter, MASTER), place=0)
+    link_round_robin(engine)
+    restore_tensors(engine, saved or read_tensors(directory), directory, num_steps=num_steps)
+
+
+def take_master_weights(engine: Any) -> None:
+    """Set the model's own weights from the optimiser's."""
+    _create_moments(engine, num_steps=None)
+    for _, parameter in _trained_parameters(engine.module):
+        _set_weight(parameter, _gather_tensor(engine, parameter, MASTER), place=0)
 
 
 def reset_moments(engine: Any) -> None:
@@ -95,7 +94,8 @@ def read_tensors(directory: Path) -> Iterator[Saved]:
                 yield name, kind, tensors.get_tensor(key)
 
 
-def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps: int) -> None:
+def restore_tensors(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps: int) -> None:
+    """`load_optimizer` with the links that the parameters have."""
     _create_moments(engine, num_steps=num_steps)
     parameters = dict(_trained_parameters(engine.module))
     missing = {f"{name}/{kind}" for name in parameters for kind in (MASTER, *MOMENTS)}
@@ -139,7 +139,7 @@ def _base_optimizer(engine: Any) -> torch.optim.Optimizer:
     return getattr(engine.optimizer, "optimizer", engine.optimizer)  # type: ignore[no-any-return]  # no type hints
 
 
-def _link_round_robin(engine: Any) -> bool:
+def link_round_robin(engine: Any) -> bool:
     """Link parameters to their own parts of the partitions. Returns whether DeepSpeed's links needed that.
 
     With round_robin_gradients, DeepSpeed reorders the parameters in its partitions but links them in the first order.

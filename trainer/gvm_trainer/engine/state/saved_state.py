@@ -12,6 +12,7 @@ from gvm_api.errors import InvalidInputError
 from gvm_runs.disk.checksums import Sums
 from gvm_runs.disk.storage import writing
 from gvm_trainer.checkpoints.migrations.deepspeed_checkpoint import load_deepspeed_state
+from gvm_trainer.checkpoints.migrations.round_robin import load_unlinked_optimizer
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.state.file_writer import FileWriter, spare_bytes
 from gvm_trainer.engine.state.optimizer_state import STATE, load_optimizer, save_optimizer
@@ -60,7 +61,8 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
             "these weights",
         ) from error
     num_updates: int = rank_state["num_updates"]
-    load_optimizer(engine, state, num_steps=num_updates, is_linked=rank_state.get("is_linked", False))
+    load = load_optimizer if rank_state.get("is_linked") else load_unlinked_optimizer
+    load(engine, state, num_steps=num_updates)
     if rank_file.exists():
         set_random_states(rank_state["random"], gang.device)
     return num_updates
