@@ -23,7 +23,7 @@ from gvm_runs.rewind import Rewind
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, retried
-from gvm_trainer.checkpoints.mirror.fetching import Fetch
+from gvm_trainer.checkpoints.mirror.fetching import fetch
 from gvm_trainer.process.termination import as_invalid_input
 
 logger = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ async def check(rewind: Rewind, run: RunDirectory, bucket: Bucket | None) -> Non
     if checkpoint.exists():
         fault = await asyncio.to_thread(damage, checkpoint)
     elif bucket is not None and rewind.iteration in layout.complete_checkpoints(sizes := await bucket.sizes()):
-        fault = await Fetch(bucket, run, sizes, rewind.iteration).run()
+        fault = await fetch(bucket, run, sizes, rewind.iteration)
     if fault:
         raise InvalidInputError.wrapping(rewind.unusable(fault))
     with as_invalid_input():

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from gvm_api.paths import with_value
 from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
@@ -64,7 +65,7 @@ def check_room(spec: JobSpec, sizes: Sizes, run_dir: Path) -> None:
     if needed <= usage.free + taken or not usage.total:  # mounts of object stores may report no size
         return
     checkpoints = counted(needed // sizes.checkpoint_bytes, "checkpoint")
-    fewest = spec.model_copy(update={"storage": spec.storage.model_copy(update={"keep_last": 1})})
+    fewest = with_value(spec, "storage.keepLast", 1)
     fewer = "set spec.storage.keepLast: 1, " if peak_bytes(fewest, sizes, saved) <= usage.free + taken else ""
     size = math.ceil(_MARGIN * (usage.used - taken + needed) / 2**30)
     in_cluster = f"raise the claim's request to {size}Gi with kubectl edit pvc"

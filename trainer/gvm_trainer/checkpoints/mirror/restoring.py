@@ -22,7 +22,7 @@ from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
 from gvm_trainer.checkpoints.migrations.examples import ORIGIN, comparable
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError, retried
-from gvm_trainer.checkpoints.mirror.fetching import Fetch, OnProgress, discard_downloads
+from gvm_trainer.checkpoints.mirror.fetching import OnProgress, discard_downloads, fetch
 
 logger = logging.getLogger(__name__)
 
@@ -152,7 +152,7 @@ class _Restore:
             records.discard(JOB)
         for iteration in reversed(newer):
             changed = (await self._identity(iteration, sizes, is_ours=is_ours)).check(self.job, **_REFUSAL)
-            if fault := await Fetch(self.bucket, self.files, sizes, iteration, records).run(self._report_progress):
+            if fault := await fetch(self.bucket, self.files, sizes, iteration, records, self._report_progress):
                 notes.append(fault)
                 continue
             restored = self.files.checkpoint(iteration)

@@ -22,7 +22,7 @@ from gvm_runs.disk.storage import replace_text
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError, retried
-from gvm_trainer.checkpoints.mirror.fetching import Fetch
+from gvm_trainer.checkpoints.mirror.fetching import fetch
 from gvm_trainer.checkpoints.public_job import public_content
 
 logger = logging.getLogger(__name__)
@@ -172,7 +172,7 @@ class Uploader:
         mirrored = {at for at in layout.complete_checkpoints(self._sizes) if at < checkpoints.next_iteration}
         wanted = self._wanted(sorted({*mirrored, *checkpoints.iterations()}))
         for iteration in mirrored & wanted - {*self._damaged, *checkpoints.iterations()}:
-            if fault := await Fetch(self.bucket, self._run, self._sizes, iteration).run():
+            if fault := await fetch(self.bucket, self._run, self._sizes, iteration):
                 role = "best" if iteration == checkpoints.best else "good"
                 logger.warning("the %s checkpoint is not restored: %s", role, fault)
                 self._damaged.add(iteration)
