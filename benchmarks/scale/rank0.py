@@ -71,14 +71,7 @@ class Learner(stand_ins.Learner):
 
     def update(self, samples: Sequence[TrainingSample], position: int, *_arguments: Any) -> UpdateStats:
         """See `Engine.update`."""
-        shard = scatter(
-            self.gang,
-            samples,
-            lambda at: partial(collate, [samples[i] for i in at]),
-            max_tokens=32768,
-            width=1536,
-            shares_prefixes=True,
-        )
+        shard = scatter(self.gang, samples, collate, max_tokens=32768, width=1536, shares_prefixes=True)
         for _ in shard:
             pass
         return super().update((), position)

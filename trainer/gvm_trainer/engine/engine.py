@@ -8,7 +8,6 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from functools import partial
 from pathlib import Path
 from typing import cast
 
@@ -138,7 +137,7 @@ class Engine:
         """
         self._begin_update(learning_rate(self.spec, num_updates=self.num_updates, position=position))
         samples = samples or ()
-        shard = self._scatter(samples, lambda at: partial(collate, [samples[i] for i in at]))
+        shard = self._scatter(samples, collate)
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64, device=self.gang.device)
         rows: list[Tensors] = []
         logprobs: list[Tensor] = []
@@ -186,7 +185,7 @@ class Engine:
     def sft_update(self, sequences: Sequence[TokenSequence] | None, rate: float) -> tuple[float, float]:
         """One step on the mean of −log π over all learned tokens, at temperature 1. Returns loss and gradient norm."""
         self._begin_update(rate)
-        shard = self._scatter_tokens(sequences or ())
+        shard = self._scatter(sequences or (), collate_sequences)
         num_tokens = torch.tensor(sum(int(sequence.is_scored.sum()) for sequence in sequences or ()))
         dist.broadcast(num_tokens, 0, group=self.gang.control)
         total = torch.zeros((), dtype=torch.float64, device=self.gang.device)
@@ -234,24 +233,20 @@ class Engine:
     def _scatter[Batch: TokenBatch](
         self,
         sequences: Sequence[TokenSequence],
-        collator: Callable[[list[int]], Callable[[], Batch]],
-        *,
+        collate: Callable[..., Batch],
+        *columns: np.ndarray,
         may_share: bool = True,
     ) -> Shard[Batch]:
         """Divide sequences among the ranks. Measurements that need each sequence's own activations may not share."""
         return scatter(
             self.gang,
             sequences,
-            collator,
+            collate,
+            *columns,
             max_tokens=self.spec.learner.micro_batch_tokens,
             width=self.policy.model.config.get_text_config().hidden_size,
             is_padded=not self.policy.takes_rows,
             shares_prefixes=self.shares_prefixes and may_share,
-        )
-
-    def _scatter_tokens(self, sequences: Sequence[TokenSequence], *, may_share: bool = True) -> Shard[TokenBatch]:
-        return self._scatter(
-            sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]), may_share=may_share
         )
 
     def head_sketch(self) -> HeadSketch:
@@ -275,11 +270,7 @@ class Engine:
         self.engine.eval()
         sequences = sequences or ()
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
-        shard = self._scatter(
-            sequences,
-            lambda at: partial(collate_scoring, [sequences[i] for i in at], columns[at]),
-            may_share=not with_norms,
-        )
+        shard = self._scatter(sequences, collate_scoring, columns, may_share=not with_norms)
         is_old = self.spec.algorithm.old_logprobs == "learner"  # those must be rounded as in the updates
         fused = self.fusion.active() if self.fusion and not (with_norms or dither) and is_old else nullcontext()
         kind = self.spec.allocation.grad_norm.parameters if with_norms else None
@@ -294,12 +285,14 @@ class Engine:
         """
         self.engine.eval()
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
-        return measure_prompt_features(self.policy, self.gang, self._scatter_tokens(sequences, may_share=False))
+        shard = self._scatter(sequences, collate_sequences, may_share=False)
+        return measure_prompt_features(self.policy, self.gang, shard)
 
     def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
         """Sketches [B, K] of the sequences' score gradients, from a forward pass alone. None except on the leader."""
         self.engine.eval()
-        return measure_sketches(self.policy, self.gang, self._scatter_tokens(sequences or ()), self.head_sketch())
+        shard = self._scatter(sequences or (), collate_sequences)
+        return measure_sketches(self.policy, self.gang, shard, self.head_sketch())
 
     def survey(self) -> list[RankFacts]:
         """What each rank runs on, see `hardware`."""

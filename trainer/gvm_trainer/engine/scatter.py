@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_tasks.datatypes.samples import Logprobs, Mask, TokenSequence
+from gvm_tasks.datatypes.samples import Logprobs, TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups
@@ -48,8 +48,8 @@ class Shard[Batch: TokenBatch]:
 def scatter[Batch: TokenBatch](
     gang: Gang,
     sequences: Sequence[TokenSequence],
-    collator: Callable[[list[int]], Callable[[], Batch]],
-    *,
+    collate: Callable[..., Batch],
+    *columns: np.ndarray,
     max_tokens: int,
     width: int,
     is_padded: bool = False,
@@ -61,8 +61,7 @@ def scatter[Batch: TokenBatch](
 
     Args:
         sequences: only the leader's are used.
-        collator: for the sequences with these indices, of which there may be none, a function that can be pickled and
-            makes their batch. Only the leader calls it.
+        collate: makes a batch of some sequences, or of none, and of their rows in `columns`. It must be picklable.
         shares_prefixes: whether batches may have a `PrefixTree`. They get one if that saves enough work.
     """
     if not gang.is_leader:
@@ -73,9 +72,8 @@ def scatter[Batch: TokenBatch](
     ranks = [rank or [[]] for rank in shared or separate]
 
     def batch_maker(indices: list[int]) -> Callable[[], Batch]:
-        if shared and indices:
-            return partial(_with_prefixes, collator(indices), [sequences[i] for i in indices])
-        return collator(indices)
+        make = partial(_with_prefixes, collate) if shared and indices else collate
+        return partial(make, [sequences[i] for i in indices], *(column[indices] for column in columns))
 
     def num_tokens(indices: list[int]) -> int:
         of_batch = [lengths[i] for i in indices] or [1]
@@ -93,8 +91,8 @@ def scatter[Batch: TokenBatch](
     return replace(gang.scatter(shards), order=order, num_computed=lengths)
 
 
-def _with_prefixes[Batch: TokenBatch](collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:
-    return replace(collate(), prefixes=PrefixTree.of(sequences))
+def _with_prefixes[B: TokenBatch](collate: Callable[..., B], sequences: Sequence[TokenSequence], *rows: object) -> B:
+    return replace(collate(sequences, *rows), prefixes=PrefixTree.of(sequences))
 
 
 def gather_rows[Batch: TokenBatch](gang: Gang, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
@@ -106,14 +104,10 @@ def gather_rows[Batch: TokenBatch](gang: Gang, shard: Shard[Batch], rows: Sequen
 def by_sequence[Batch: TokenBatch](
     logprobs: Tensor, shard: Shard[Batch], sequences: Sequence[TokenSequence]
 ) -> list[Logprobs]:
-    """Leader: divide the log-probabilities of all ranks among their sequences."""
+    """Leader: divide the log-probabilities of all ranks among their sequences. Tokens outside the mask get 0."""
     lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
     rows = shard.in_order(torch.split(logprobs, lengths))
-    return [_zero_outside_mask(row, sequence.is_scored) for sequence, row in zip(sequences, rows, strict=True)]
-
-
-def _zero_outside_mask(logprobs: Tensor, mask: Mask) -> Logprobs:
-    """The log-probabilities of the tokens in a mask, with 0 for the others."""
-    whole = np.zeros(len(mask), np.float32)
-    whole[mask] = logprobs.numpy()
-    return whole
+    wholes = [np.zeros(len(sequence.is_scored), np.float32) for sequence in sequences]
+    for whole, sequence, row in zip(wholes, sequences, rows, strict=True):
+        whole[sequence.is_scored] = row.numpy()
+    return wholes

@@ -3,7 +3,6 @@
 import pickle
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from typing import cast
 
 import numpy as np
@@ -46,7 +45,8 @@ def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[Scorin
             scatter(
                 cast(Gang, ranks),
                 sequences if ranks.is_leader else [],
-                lambda at: partial(collate_scoring, [sequences[i] for i in at], COEFFICIENTS.take(at, 0, mode="wrap")),
+                collate_scoring,
+                COEFFICIENTS.take(range(len(sequences)), 0, mode="wrap"),
                 max_tokens=max_tokens,
                 width=64,
                 shares_prefixes=True,

@@ -9,7 +9,6 @@ store the transpose of W.
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 from zlib import crc32
@@ -112,9 +111,7 @@ def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]
     for name, parameter in model.named_parameters():
         layer_name, _, suffix = name.rpartition(".base_layer.")
         if suffix == "weight":
-            left, right = _update_factors(layers[layer_name])
-            merged = partial(_compute_merged_weight, f"{layer_name}.weight", parameter, left.read, right.read)
-            yield Weight(f"{layer_name}.weight", (parameter, *left.parameters, *right.parameters), merged)
+            yield _merged(f"{layer_name}.weight", parameter, layers[layer_name])
         elif ".lora_" not in name:
             yield Weight(name.replace(".base_layer.", "."), (parameter,), parameter.detach)
     for name, buffer in model.named_buffers():
@@ -203,7 +200,7 @@ def _transposed(weight: Weight) -> Weight:
     return weight._replace(read=lambda: weight.read().T.contiguous())
 
 
-def _compute_merged_weight(
-    name: str, weight: Tensor, left: Callable[[], Tensor], right: Callable[[], Tensor]
-) -> Tensor:
-    return merged_weight(name, weight, left(), right())
+def _merged(name: str, weight: Tensor, layer: LoraLinear) -> Weight:
+    left, right = _update_factors(layer)
+    parameters = (weight, *left.parameters, *right.parameters)
+    return Weight(name, parameters, lambda: merged_weight(name, weight, left.read(), right.read()))

@@ -54,7 +54,7 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
 def _mixes_tokens_elsewhere(model: PreTrainedModel) -> bool:
     """Whether the language part declares layers of another kind than attention, or convolves along the sequence.
 
-    This needs no weights. The learner also tries the loaded model; see `packing_check`.
+    This needs no weights. The learner also tries the loaded model; see `forward_checks`.
     """
     layer_types = getattr(model.config.get_text_config(), "layer_types", None) or ()
     return not _LAYER_TYPES.issuperset(layer_types) or any(

@@ -55,21 +55,19 @@ class StartingAdapter:
         # An adapter for all linear layers also has matrices in the vision encoder. Text alone leaves their B at 0.
         unused = [name for name, (_, B) in matrices.items() if is_other_part(model, name) and not B.any()]
         matrices = {name: pair for name, pair in matrices.items() if name not in unused}
+        reason = (
+            f"the adapter has {min(tensors, default='no matrix')}, which is not a low-rank matrix that fits a linear "
+            f"layer of {type(model).__name__} with r: {config['r']}"
+        )
         if tensors and not matrices:  # PEFT would skip them too, so merging would give the base model
             raise SpecError(
                 "spec.model.path",
-                f"the adapter has {min(tensors)}, which is not a low-rank matrix that fits a linear layer of "
-                f"{type(model).__name__} with r: {config['r']}, and neither is any other",
+                f"{reason}, and neither is any other",
                 f"check r and base_model_name_or_path in {ADAPTER_CONFIG}, or rename the matrices like "
                 f"base_model.model.{next(iter(layers), 'LAYER')}.lora_A.weight",
             )
         if tensors or not matrices:
-            raise SpecError(
-                "spec.model.path",
-                f"the adapter has {min(tensors, default='no matrix')}, which is not a low-rank matrix that fits a "
-                f"linear layer of {type(model).__name__} with r: {config['r']}",
-                MERGE_BY_HAND,
-            )
+            raise SpecError("spec.model.path", reason, MERGE_BY_HAND)
         return cls(config["r"], effective_alpha(config), config["lora_alpha"], matrices)
 
     @torch.no_grad()

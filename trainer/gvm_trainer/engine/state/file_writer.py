@@ -25,10 +25,7 @@ _CGROUP_FILES = (
 class FileWriter:
     """The files of one checkpoint. Each is hashed at once, while it is still in the page cache.
 
-    Args:
-        gang: the ranks, each of which has a writer.
-        checkpoint: the directory to name in errors.
-        room: the largest number of bytes that may be queued.
+    Every rank has a writer. Errors name the directory `checkpoint`, and at most `room` bytes are queued.
     """
 
     def __init__(self, gang: Gang, checkpoint: Path, *, room: int) -> None:
