@@ -1,6 +1,5 @@
-"""What a learner leaves behind for when its pod is gone: its output, and its final figures."""
+"""What a learner leaves behind for when its pod is gone: its output."""
 
-import logging
 import os
 import socket
 import subprocess
@@ -8,12 +7,6 @@ import sys
 from pathlib import Path
 
 from gvm_api import env
-from gvm_api.load import one_line
-from gvm_api.progress import Progress
-
-logger = logging.getLogger(__name__)
-
-_LONGEST_TEXT = 300  # characters: the kubelet keeps 4096 bytes, and less if the pod has many containers
 
 
 def keep_output() -> None:
@@ -31,16 +24,3 @@ def keep_output() -> None:
     assert tee.stdin is not None
     for descriptor in (1, 2):
         os.dup2(tee.stdin.fileno(), descriptor)
-
-
-def leave_result(last: Progress) -> None:
-    """Make the last report the final message, from which the operator reads it even if the allocator is gone."""
-    texts = {name: one_line(getattr(last, name), _LONGEST_TEXT) for name in ("message", "unjudged_message")}
-    findings = tuple(finding.model_copy(update={"example": ""}) for finding in last.findings)
-    shortened = last.model_copy(update={**texts, "findings": findings})
-    short = shortened.model_dump_json(exclude_defaults=True, exclude={"troubles"})
-    path = Path(os.environ.get(env.TERMINATION_LOG) or os.devnull)
-    try:
-        path.write_text(f"{env.SUCCEEDED}{short}", encoding="utf-8")
-    except OSError as error:
-        logger.warning("%s cannot be written: %s", path, error)

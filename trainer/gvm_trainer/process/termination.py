@@ -1,4 +1,4 @@
-"""The final message of a failing learner, and the errors that a restart cannot fix.
+"""The final message of a learner, and the errors that a restart cannot fix.
 
 The operator and the local runner show this message. If it names such an error, they do not restart the learner.
 """
@@ -12,6 +12,7 @@ from pathlib import Path
 
 from gvm_api import env
 from gvm_api.errors import InvalidInputError, SpecError, SpecProblem
+from gvm_api.load import one_line
 from gvm_api.outages.errors import as_transient, with_causes
 from gvm_api.progress import Progress
 from gvm_api.trial import TRIAL, Check, as_line, refusal_line
@@ -22,6 +23,7 @@ logger = logging.getLogger(__name__)
 _SHARED_VOLUME_ERRORS = (errno.EIO, errno.ESTALE)
 
 _LONGEST = 2000  # characters: the kubelet only keeps the last 4096 bytes, and the beginning matters most
+_LONGEST_PART = 300  # of each text in a result: it keeps less if the pod has many containers
 
 
 class ServerError(RuntimeError):
@@ -79,6 +81,15 @@ def leave_stop_message(message: str, saved: Progress) -> None:
     _write(f"{message}{env.SAVED_PROGRESS}{saved.model_dump_json(exclude_defaults=True)}", is_final=False)
 
 
+def leave_result(last: Progress) -> None:
+    """Make the last report the final message, from which the operator reads it even if the allocator is gone."""
+    texts = {name: one_line(getattr(last, name), _LONGEST_PART) for name in ("message", "unjudged_message")}
+    findings = tuple(finding.model_copy(update={"example": ""}) for finding in last.findings)
+    shortened = last.model_copy(update={**texts, "findings": findings})
+    short = shortened.model_dump_json(exclude_defaults=True, exclude={"troubles"})
+    _write(f"{env.SUCCEEDED}{short}", is_final=True, longest=None)
+
+
 def _message(error: Exception) -> str:
     text = " ".join(str(error).split())
     if isinstance(error, InvalidInputError):
@@ -90,12 +101,12 @@ def _message(error: Exception) -> str:
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 
-def _write(message: str, *, is_final: bool) -> None:
+def _write(message: str, *, is_final: bool, longest: int | None = _LONGEST) -> None:
     path = Path(os.environ.get(env.TERMINATION_LOG) or os.devnull)
     try:
         # The rank that fails first knows the reason. The others only notice that it is gone.
         earlier = path.read_text(errors="replace") if path.is_file() else ""
         if is_final or not earlier or earlier.startswith(env.STOPPED):
-            path.write_text(message[:_LONGEST])
+            path.write_text(message[:longest], encoding="utf-8")
     except OSError as error:
         logger.warning("%s cannot be written: %s", path, error)

@@ -115,20 +115,18 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
         samples_per_second=len(samples) / seconds if samples else None,
         tokens_per_second=sum(tokens.values()) / seconds if samples else None,
         **penalty_figures(samples),
-        **_reward_metrics(samples),
-        **_source_metrics(groups),
+        **_named_metrics(groups, samples),
         **episode_metrics(samples),
     )
 
 
-def _reward_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
-    """Means of the reward's parts and metrics. A job without them gets no field, which keeps its records short."""
-    parts = _by_name(s.reward_parts for s in samples)
+def _named_metrics(groups: Sequence[Group], samples: Sequence[Rollout]) -> dict[str, Any]:
+    """The reward's parts and metrics, and the sources. A job without them gets no field, so records stay short."""
+    parts, sources = _by_name(s.reward_parts for s in samples), sorted({g.prompt.source for g in groups} - {""})
     fields = {
-        "reward_parts": {
-            name: RewardPart(mean=_mean(values), num_scored=len(values)) for name, values in parts.items()
-        },
-        "reward_metrics": {name: _mean(values) for name, values in _by_name(s.reward_metrics for s in samples).items()},
+        "reward_parts": {name: RewardPart(mean=_mean(each), num_scored=len(each)) for name, each in parts.items()},
+        "reward_metrics": {name: _mean(each) for name, each in _by_name(s.reward_metrics for s in samples).items()},
+        "sources": {name: _source([group for group in groups if group.prompt.source == name]) for name in sources},
     }
     return {key: value for key, value in fields.items() if value}
 
@@ -140,12 +138,6 @@ def _by_name(values: Iterable[Mapping[str, float]]) -> dict[str, list[float]]:
         by_name[name].append(value)
     kept = sorted(by_name, key=lambda name: (-len(by_name[name]), name))[:_MOST_NAMES]
     return {name: by_name[name] for name in sorted(kept)}
-
-
-def _source_metrics(groups: Sequence[Group]) -> dict[str, Any]:
-    names = sorted({group.prompt.source for group in groups} - {""})
-    sources = {name: _source([group for group in groups if group.prompt.source == name]) for name in names}
-    return {"sources": sources} if sources else {}
 
 
 def _source(groups: Sequence[Group]) -> Source:

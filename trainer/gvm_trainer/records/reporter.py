@@ -46,8 +46,7 @@ from gvm_runs.verdicts.relevant import relevant_records
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_tasks.rewards.watch import episode_fault
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.process.pod_files import leave_result
-from gvm_trainer.process.termination import leave_stop_message
+from gvm_trainer.process.termination import leave_result, leave_stop_message
 from gvm_trainer.records.iteration_metrics import Trained, iteration_record
 from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
 from gvm_trainer.records.run_writer import Records

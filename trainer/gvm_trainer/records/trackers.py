@@ -78,9 +78,19 @@ def open_trackers(
     runs: dict[str, Callable[[], TrackerRun]] = {
         "tensorboard": partial(TensorBoard, job, run_dir, first_iteration),
         "wandb": lambda: WeightsAndBiases(job, run_dir, new_id, is_retry=next(attempts) > 0),
-        "mlflow": partial(_mlflow, job, run_dir),
+        "mlflow": lambda: MlflowRun(job.metadata.name, dict(_leaves(public_settings(job), ".")), run_dir / "mlflow-id"),
     }
     troubles: dict[str, str] = dict.fromkeys(job.spec.learner.report_to, "")
+
+    def open_run(name: str) -> TrackerRun:
+        try:
+            return runs[name]()
+        except ImportError as error:
+            raise SpecError(
+                "spec.learner.reportTo",
+                f"{name} is not installed where the learner runs",
+                "run gvm setup, or in a cluster use a learner's image that has it (docs/container-images.md)",
+            ) from error
 
     def note(name: str, trouble: str) -> None:
         troubles[name] = trouble
@@ -92,25 +102,15 @@ def open_trackers(
         return [Entry(flat_figures(line), line.iteration, line.time or time.time()) for line in kept]
 
     feed = partial(Feed, earlier=earlier, may_refuse=not (first_iteration or annotation_of(job)))
-    return Trackers([feed(name, runs[name], on_trouble=partial(note, name)) for name in troubles])
-
-
-def _missing_package_error(package: str) -> ValueError:
-    return SpecError(
-        "spec.learner.reportTo",
-        f"{package} is not installed where the learner runs",
-        "run gvm setup, or in a cluster use a learner's image that has it (docs/container-images.md)",
-    )
+    return Trackers([feed(name, partial(open_run, name), on_trouble=partial(note, name)) for name in troubles])
 
 
 class TensorBoard:
     """Event files in RUN_DIR/tensorboard."""
 
     def __init__(self, job: GVMTrainingJob, run_dir: Path, first_iteration: int) -> None:
-        try:
-            from torch.utils.tensorboard import SummaryWriter
-        except ImportError as error:
-            raise _missing_package_error("tensorboard") from error
+        from torch.utils.tensorboard import SummaryWriter
+
         folder = RunDirectory(run_dir).tensorboard
         self.is_new = not any(folder.glob("*"))
         # The purge replaces the values of repeated iterations.
@@ -131,10 +131,8 @@ class WeightsAndBiases:
     """A W&B run that a resumed learner continues. W&B's own variables (WANDB_API_KEY, …) are set in learner.env."""
 
     def __init__(self, job: GVMTrainingJob, run_dir: Path, new_id: str, *, is_retry: bool) -> None:
-        try:
-            import wandb
-        except ImportError as error:
-            raise _missing_package_error("wandb") from error
+        import wandb
+
         if is_retry:  # W&B's service holds the ID of a failed attempt as in use
             with suppress(SystemExit):  # raised if the service has crashed
                 wandb.teardown()
@@ -167,13 +165,6 @@ class WeightsAndBiases:
     def finish(self, *, has_succeeded: bool) -> None:
         """Finish the run."""
         self._run.finish(exit_code=0 if has_succeeded else 1)
-
-
-def _mlflow(job: GVMTrainingJob, run_dir: Path) -> TrackerRun:
-    try:
-        return MlflowRun(job.metadata.name, dict(_leaves(public_settings(job), ".")), run_dir / "mlflow-id")
-    except ImportError as error:
-        raise _missing_package_error("mlflow") from error
 
 
 def flat_figures(line: IterationRecord) -> dict[str, float]:

@@ -9,7 +9,7 @@ from gvm_api import env
 from gvm_api.finding import Finding
 from gvm_operator.decision import events
 from gvm_operator.decision.reconcile import desired
-from gvm_trainer.process.pod_files import leave_result
+from gvm_trainer.process.termination import leave_result
 
 
 def test_the_final_figures_come_from_the_learner_if_the_allocator_cannot_be_asked(
