@@ -621,7 +621,7 @@ def test_each_token_keeps_the_logprob_with_which_it_was_drawn_across_a_sync(
             client.expected_version = 1
             draws = [asyncio.create_task(stream.draw(each)) for each in sample_requests(192)]
             await asyncio.wait(draws, return_when=asyncio.FIRST_COMPLETED)
-            async with client.syncing(2):
+            async with client.dispatcher.syncing(2):
                 await sync.push(sent[2], 2)
                 client.expected_version = 2
             return await asyncio.gather(*draws)

@@ -33,7 +33,7 @@ class ServerCall:
         """Yield samples as they finish, and finally a CallEnd if some were not drawn. Each sample frees its place."""
         server = self.server
         try:
-            async with server.address.while_listed(), aclosing(self._draw_from_expected_weights(rows)) as drawn:
+            async with server.while_listed(), aclosing(self._draw_from_expected_weights(rows)) as drawn:
                 async for sample in drawn:
                     yield sample
         except ServerGoneError as error:

@@ -7,7 +7,7 @@ import itertools
 import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Self
 
@@ -80,14 +80,14 @@ class RolloutClient:
         self._before_use, self._on_stale = before_use, on_stale
         self._lack_weights = False
         most = concurrency or USUAL_CONCURRENCY
-        self._dispatcher = Dispatcher(
+        self.dispatcher = Dispatcher(
             Names(urls, lookup_seconds=lookup_seconds),
             Fleet(concurrency=most, cool_down_seconds=cool_down_seconds, outage_seconds=timeout_seconds),
             timeout_seconds=timeout_seconds,
             on_stale=on_stale,
             spare_places=None if concurrency else num_probes,
         )
-        self.usage = self._dispatcher.usage
+        self.usage = self.dispatcher.usage
         self.http = httpx2.AsyncClient(
             headers=env.authorization(),
             timeout=http_timeout(timeout_seconds),
@@ -95,7 +95,7 @@ class RolloutClient:
             transport=transport,
             trust_env=False,
         )
-        self.heartbeat = Heartbeat(self.http, lambda: self._dispatcher.fleet.urls)
+        self.heartbeat = Heartbeat(self.http, lambda: self.dispatcher.fleet.urls)
         self._stack = AsyncExitStack()
         self._streams: dict[SampleStream, float] = {}
         """With their ranks. Free places go to the lowest."""
@@ -105,30 +105,17 @@ class RolloutClient:
     @property
     def expected_version(self) -> int | None:
         """The policy version that new calls must get; None accepts any. The loop sets it after each sync."""
-        return self._dispatcher.expected_version
+        return self.dispatcher.expected_version
 
     @expected_version.setter
     def expected_version(self, version: int | None) -> None:
-        self._dispatcher.expected_version, self._dispatcher.skipped_versions = version, 0
+        self.dispatcher.expected_version, self.dispatcher.skipped_versions = version, 0
         self._lack_weights = False
-
-    def syncing(self, version: int) -> AbstractAsyncContextManager[None]:
-        """See `Dispatcher.syncing`."""
-        return self._dispatcher.syncing(version)
-
-    def after_restore(self, check: Callable[[str], Awaitable[None]]) -> None:
-        """Await `check` with a server's URL after `on_stale`. If it raises a RolloutError, sampling fails."""
-        self._dispatcher.check_restored = check
-
-    def count_samples_as(self, version: int) -> None:
-        """Give samples this policy version, which has the same weights as `expected_version`."""
-        assert self.expected_version is not None, "a sync comes first"
-        self._dispatcher.skipped_versions = version - self.expected_version
 
     @property
     def waiting(self) -> Waiting | None:
         """What requests are waiting for, if no server is available."""
-        return self._dispatcher.waiting
+        return self.dispatcher.waiting
 
     @property
     def num_retries(self) -> int:
@@ -143,11 +130,11 @@ class RolloutClient:
     @property
     def num_servers(self) -> int:
         """Number of known servers."""
-        return len(self._dispatcher.fleet.urls)
+        return len(self.dispatcher.fleet.urls)
 
     async def __aenter__(self) -> Self:
         """Start to follow the servers' addresses."""
-        await self._stack.enter_async_context(self._dispatcher.following())
+        await self._stack.enter_async_context(self.dispatcher.following())
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
@@ -162,7 +149,7 @@ class RolloutClient:
 
     async def wait_until_ready(self, timeout_seconds: float) -> None:
         """Wait until every server answers its health check. Raises RolloutError like `wait_for`."""
-        await wait_for(partial(self._dispatcher.first_unhealthy, self.http), timeout_seconds, RolloutError)
+        await wait_for(partial(self.dispatcher.first_unhealthy, self.http), timeout_seconds, RolloutError)
 
     @asynccontextmanager
     async def stream(
@@ -183,17 +170,17 @@ class RolloutClient:
         silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
         endpoint = partial(samples_api.stream, self.http, params=params, stop=self._stop, silence_seconds=silence)
         await self.prepare()
-        await self._dispatcher.look_up()
+        await self.dispatcher.look_up()
         if self._lack_weights and self._on_stale is not None:
-            await gather_or_cancel(self._on_stale(server) for server in self._dispatcher.fleet.urls)
+            await gather_or_cancel(self._on_stale(server) for server in self.dispatcher.fleet.urls)
             self._lack_weights = False
         started = time.monotonic()
 
         async def reserve(wanted: Callable[[], CallDemand]) -> tuple[ServerCall, int]:
             if url is not None:
-                self._dispatcher.check_wait(url, time.monotonic() - started)
-            server, num_samples = await self._dispatcher.reserve(wanted, url, has_turn)
-            return ServerCall(self._dispatcher, server, endpoint, num_samples, is_pinned=url is not None), num_samples
+                self.dispatcher.check_wait(url, time.monotonic() - started)
+            server, num_samples = await self.dispatcher.reserve(wanted, url, has_turn)
+            return ServerCall(self.dispatcher, server, endpoint, num_samples, is_pinned=url is not None), num_samples
 
         async with SampleStream(reserve, retries=self._retries) as stream:
             self._streams[stream] = rank if url is None else math.inf  # nobody waits for a probe of a failing server
@@ -202,11 +189,3 @@ class RolloutClient:
             finally:
                 del self._streams[stream]
                 self._num_retries += stream.num_retries
-
-    def while_listed(self, url: str) -> AbstractAsyncContextManager[None]:
-        """See `Address.while_listed`."""
-        return self._dispatcher.while_listed(url)
-
-    async def find_servers(self) -> list[str]:
-        """See `Dispatcher.find_servers`."""
-        return await self._dispatcher.find_servers()

@@ -13,7 +13,7 @@ from gvm_tasks.datatypes.completion import Completion
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.cache_room import CacheRoom
 from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
-from gvm_trainer.rollouts.servers import Fleet, Names, RolloutError, Server, ServerGoneError
+from gvm_trainer.rollouts.servers import Fleet, Names, RolloutError, Server
 from gvm_trainer.rollouts.stream import CallDemand
 from gvm_trainer.rollouts.usage import Usage
 
@@ -52,6 +52,7 @@ class Dispatcher:
         self.skipped_versions = 0
         """Later versions with the same weights, which the servers were not sent."""
         self.check_restored: Callable[[str], Awaitable[None]] | None = None
+        """Awaited with a server's URL after `on_stale`. If it raises a RolloutError, sampling fails."""
 
     def following(self) -> AbstractAsyncContextManager[None]:
         """Follow the servers' addresses during the block."""
@@ -78,12 +79,6 @@ class Dispatcher:
             return f"rollout server {url}: {error!r}"
         return ""
 
-    def while_listed(self, url: str) -> AbstractAsyncContextManager[None]:
-        """See `Address.while_listed`."""
-        if (server := self.fleet.worst(url)) is None:
-            raise ServerGoneError.of(url)
-        return server.address.while_listed()
-
     def version_fault(self, answer: Completion | NotDrawn, oldest: int | None) -> str:
         """Why an answer is not from the weights of the syncs since its call, which expected the version `oldest`.
 
@@ -107,6 +102,11 @@ class Dispatcher:
                 yield
             finally:
                 self._incoming_version = None
+
+    def count_samples_as(self, version: int) -> None:
+        """Give samples this policy version, which has the same weights as `expected_version`."""
+        assert self.expected_version is not None, "a sync comes first"
+        self.skipped_versions = version - self.expected_version
 
     def record_answer(self, server: Server) -> None:
         """Record a valid answer from a server."""

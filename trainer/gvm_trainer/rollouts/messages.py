@@ -45,16 +45,6 @@ class NotDrawn:
     """Whether the server does not know the policy version of its weights, because a weight sync was interrupted."""
 
 
-def read_version(request: SampleRequest, label: str) -> int | NotDrawn:
-    """The policy version in a label of the weights that answered a request."""
-    if label == INITIAL_VERSION:
-        return UNSYNCED
-    if not label.removeprefix("-").isdecimal():
-        cause = f"its weights are {label!r}, not those of a policy version"
-        return NotDrawn(request=request, cause=cause, is_unversioned=True)
-    return int(label)
-
-
 async def raise_for_status(url: str, response: httpx2.Response) -> None:
     """Raise RolloutError if every server would reject the request, and httpx2's error for other failures."""
     if not response.is_error:

@@ -18,12 +18,13 @@ from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_trainer.rollouts.messages import (
+    INITIAL_VERSION,
+    UNSYNCED,
     NotDrawn,
     SamplingParams,
     Stop,
     UnusableAnswerError,
     raise_for_status,
-    read_version,
 )
 
 PATH = "/gvm/v1/samples"
@@ -160,9 +161,10 @@ def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | No
         return NotDrawn(request=request, cause=str(fields["error"]))
     versions: list[int] = []
     for label in fields["weight_versions"]:
-        if isinstance(version := read_version(request, label), NotDrawn):
-            return version
-        versions.append(version)
+        if label != INITIAL_VERSION and not label.removeprefix("-").isdecimal():
+            cause = f"its weights are {label!r}, not those of a policy version"
+            return NotDrawn(request=request, cause=cause, is_unversioned=True)
+        versions.append(UNSYNCED if label == INITIAL_VERSION else int(label))
     if not versions:
         return NotDrawn(request=request, cause="it does not say which weights answered")
     token_ids = np.fromiter(fields["token_ids"], np.int32)

@@ -114,13 +114,13 @@ class Names:
             yield
 
 
+@dataclass(eq=False)
 class Address:
     """A server's address while it is listed, and the calls in progress there."""
 
-    def __init__(self, url: str) -> None:
-        self.url = url
-        self._is_gone = False
-        self._calls: set[asyncio.Timeout] = set()
+    url: str
+    _is_gone: bool = False
+    _calls: set[asyncio.Timeout] = field(default_factory=set)
 
     @asynccontextmanager
     async def while_listed(self) -> AsyncIterator[None]:
@@ -153,20 +153,15 @@ class Address:
             call.reschedule(0.0)
 
 
-@dataclass(kw_only=True, slots=True)
-class Server:
+@dataclass(kw_only=True, eq=False)
+class Server(Address):
     """A server, and what the learner has requested from it."""
 
-    url: str
-    address: Address = field(init=False)
     num_samples: int = 0
     num_failures: int = 0
     """Failures in a row. Above zero, only one request at a time is sent."""
     retry_at: float = 0.0
     last_failure: str = ""
-
-    def __post_init__(self) -> None:
-        self.address = Address(self.url)
 
 
 @dataclass(kw_only=True, eq=False)
@@ -182,22 +177,22 @@ class Fleet:
     cool_down_seconds: float
     outage_seconds: float
     clock: Callable[[], float] = time.monotonic
-    _servers: dict[str, Server] = field(default_factory=dict)
+    servers: dict[str, Server] = field(default_factory=dict)
     _failing_since: float | None = None
     _last_failure: str = ""
 
     @property
     def urls(self) -> list[str]:
         """The known servers, in the order given."""
-        return list(self._servers)
+        return list(self.servers)
 
     def update(self, urls: Iterable[str]) -> None:
         """Set the existing servers. Those that remain keep their record, and calls to the others are interrupted."""
-        before = self._servers
-        self._servers = {url: before.get(url) or Server(url=url) for url in urls}
+        before = self.servers
+        self.servers = {url: before.get(url) or Server(url=url) for url in urls}
         for url, server in before.items():
-            if url not in self._servers:
-                server.address.vanish()
+            if url not in self.servers:
+                server.vanish()
 
     def pick_room(
         self, fewest: int, most: int, preferred: str = "", *, url: str | None = None
@@ -210,13 +205,13 @@ class Fleet:
         Raises:
             ServerGoneError: there is no server at `url`.
         """
-        if url is not None and url not in self._servers:
+        if url is not None and url not in self.servers:
             raise ServerGoneError.of(url)
         now = self.clock()
         fewest = min(fewest, self.concurrency)
         if url is not None and self.is_healthy(url):  # a short probe, which must not wait for long responses to end
-            self._servers[url].num_samples += fewest
-            return self._servers[url], fewest
+            self.servers[url].num_samples += fewest
+            return self.servers[url], fewest
         rooms = [
             (self._num_places(server, fewest), server) for server in self._candidates(url) if server.retry_at <= now
         ]
@@ -273,7 +268,7 @@ class Fleet:
         return max(self._candidates(url), key=lambda server: server.num_failures, default=None)
 
     def _candidates(self, url: str | None) -> list[Server]:
-        return [server for server in self._servers.values() if url in (None, server.url)]
+        return [server for server in self.servers.values() if url in (None, server.url)]
 
     def seconds_to_wait(self, *, who: str = "sampling", url: str | None = None) -> float:
         """How long to wait for a free place (at `url`, if given) on behalf of `who`.
@@ -294,7 +289,7 @@ class Fleet:
             self._failing_since = now
         waited = now - self._failing_since
         # The first sample of a server that is being tried may take longer than that.
-        if waited > self.outage_seconds and not any(server.num_samples for server in self._servers.values()):
-            asked = ", ".join(self._servers) or "DNS lists none"
+        if waited > self.outage_seconds and not any(server.num_samples for server in self.servers.values()):
+            asked = ", ".join(self.servers) or "DNS lists none"
             last = f"; last error: {self._last_failure}" if self._last_failure else ""
             raise RolloutError(f"{who} has been waiting for a rollout server for {waited:.0f} s ({asked}){last}")

@@ -39,7 +39,7 @@ class Row:
     answer: asyncio.Future[Completion]
     turn: tuple[bool, int]
     """Sort key: the smallest is sent first. It stays the same if the sample is requested again."""
-    num_failures: int = field(default=0)
+    num_failures: int = 0
     """Number of calls that accepted the sample but did not draw it."""
     suspect: str = ""
     """That of its last `CallEnd`."""

@@ -53,7 +53,7 @@ async def doctor(loop: TrainingLoop) -> None:
     say(machines.learner_gpus(spec, ranks))
     say(machines.all_reduce(ranks))
     with _fail_check_on_error("servers' GPUs", "read the server's log"):
-        servers = await asyncio.gather(*map(_server_facts, await loop.schedule.client.find_servers()))
+        servers = await asyncio.gather(*map(_server_facts, await loop.schedule.client.dispatcher.find_servers()))
     say(machines.server_gpus(spec, servers))
     say(machines.versions(spec, ranks, servers))
     with _fail_check_on_error("volume", "check the volume and its permissions"):

@@ -8,7 +8,6 @@ servers have anyway, so theirs are set to zero before it.
 import hashlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -17,18 +16,17 @@ import httpx2
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import SamplingParams, UnusableAnswerError
-from gvm_trainer.rollouts.servers import RolloutError, ServerGoneError
+from gvm_trainer.rollouts.messages import INITIAL_VERSION, SamplingParams, UnusableAnswerError
+from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
-from gvm_trainer.weight_sync.control import ServerControl, wait_for_all
+from gvm_trainer.weight_sync.control import ServerControl
 from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
+from gvm_trainer.weight_sync.reachable import ReachableServers
 from gvm_trainer.weight_sync.weight_names import of_all_experts, sources_of
 
 ZEROED_VERSION = 2**31 - 1
 """Policy version of a server whose weights are zero. No run reaches it."""
 
-_FROM_FILES = "default"
-"""vLLM's version of the weights that a server has started with."""
 _NO_BYTES = hashlib.sha256().hexdigest()
 """Checksum of a weight that vLLM has emptied, because it keeps it in another form."""
 
@@ -57,7 +55,7 @@ class Arrival:
         self._prompt = prompt
 
         async def zero_server(control: ServerControl) -> None:
-            if await control.version() == _FROM_FILES:
+            if await control.version() == INITIAL_VERSION:
                 await control.fingerprints()  # the server remembers the first ones as its original weights
             await control.set_version(str(ZEROED_VERSION))
             await control.zero_weights()
@@ -87,8 +85,7 @@ class Arrival:
         Raises:
             RolloutError: it has other weights. After any other error, it would be asked for samples again.
         """
-        control = ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds)
-        if fault := await self._fault(control, self.client.expected_version, learns_layout=False):
+        if fault := await self._fault(self._control(url), self.client.expected_version, learns_layout=False):
             raise RolloutError(fault)
 
     async def has_stale_server(self) -> bool:
@@ -149,16 +146,13 @@ class Arrival:
 
     async def _on_every_server[T](self, step: Callable[[ServerControl], Awaitable[T]]) -> list[T]:
         """The results of the servers that can be reached. The sync and the parity check deal with the others."""
-        results = []
+        await self.client.dispatcher.find_servers()
+        servers = self.client.dispatcher.fleet.servers.values()
+        results = await ReachableServers({server: self._control(server.url) for server in servers}).call_all(step)
+        return [result for result in results if result is not None]
 
-        async def call_server(url: str) -> None:
-            with suppress(UnreachableError, ServerGoneError):
-                async with self.client.while_listed(url):
-                    control = ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds)
-                    results.append(await step(control))
-
-        await wait_for_all(map(call_server, await self.client.find_servers()))
-        return results
+    def _control(self, url: str) -> ServerControl:
+        return ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds)
 
     async def _sample_logprobs(self, url: str) -> list[float]:
         """Log-probabilities of a few tokens after the first, which comes from prefill."""

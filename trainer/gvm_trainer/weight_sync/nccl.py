@@ -7,19 +7,20 @@ import asyncio
 import base64
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 import torch
 from torch import Tensor
 
 from gvm_api.errors import InvalidInputError
+from gvm_host.concurrency import gather_or_cancel
 from gvm_trainer.rollouts.servers import resolve_servers
-from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightShape, WeightSyncError
+from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http, wait_for_all
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary
 
@@ -111,16 +112,16 @@ class NcclWeightSync:
         num_ranks = 1 + sum(sizes)
         unique_id = self.endpoint.unique_id()
         join = partial(self.endpoint.join, unique_id, num_ranks)
-        offsets = [1 + sum(sizes[:i]) for i in range(len(sizes))]
-        # In parallel, because each one answers only when the whole group has joined.
-        joining = asyncio.create_task(run_in_daemon(join, "building the NCCL group", self.timeout_seconds))
-        servers_joining = [
-            asyncio.create_task(control.init(init_info(unique_id, rank_offset=offset, num_ranks=num_ranks)))
-            for control, offset in zip(controls, offsets, strict=True)
+        # vLLM's NCCLWeightTransferInitInfo. A server's first worker has the rank `rank_offset`.
+        info = {"nccl_unique_id_b64": base64.b64encode(unique_id).decode(), "world_size": num_ranks, "packed": False}
+        # In parallel, because each one answers only when the whole group has joined. So a failure cancels the others.
+        joining: list[Coroutine[None, None, Any]] = [
+            run_in_daemon(join, "building the NCCL group", self.timeout_seconds),
+            *(control.init(info | {"rank_offset": 1 + sum(sizes[:at])}) for at, control in enumerate(controls)),
         ]
-        await _wait_or_fail_fast([*servers_joining, joining])
+        group: Group = (await gather_or_cancel(joining))[0]
         self._members = [control.url for control in controls]
-        return joining.result()
+        return group
 
     async def _check_versions(self, controls: Sequence[ServerControl]) -> None:
         """NCCL refuses a group of different versions, with an error that names neither."""
@@ -136,41 +137,25 @@ class NcclWeightSync:
                 )
 
     async def _broadcast(self, group: Group, controls: Sequence[ServerControl], weights: Weights) -> int:
-        info = update_info(weights.declared())
-        receiving = [asyncio.create_task(control.update(info)) for control in controls]
-        sending = asyncio.create_task(weights.read(partial(_send, group)))
+        declared = weights.declared()
+        info = {  # vLLM's NCCLWeightTransferUpdateInfo
+            "names": [weight.name for weight in declared],
+            "dtype_names": [str(weight.dtype).removeprefix("torch.") for weight in declared],
+            "shapes": [list(weight.shape) for weight in declared],
+        }
+        calls = [*(control.update(info) for control in controls), weights.read(partial(_send, group))]
         try:
-            await _wait_or_fail_fast([*receiving, sending])
+            return cast(int, (await gather_or_cancel(calls))[-1])
         except BaseException:
             # The group can no longer be used, and whoever waits in it would wait forever.
             self._group = None
             with suppress(WeightSyncError):
                 await run_in_daemon(group.abort, "leaving the NCCL group", self.timeout_seconds)
             raise
-        return sending.result()
 
 
 def _format_version(version: int) -> str:
     return f"{version // 10000}.{version // 100 % 100}.{version % 100}"
-
-
-def init_info(unique_id: bytes, *, rank_offset: int, num_ranks: int) -> dict[str, Any]:
-    """How a server's workers join the group, the first as rank `rank_offset` (vLLM's NCCLWeightTransferInitInfo)."""
-    return {
-        "nccl_unique_id_b64": base64.b64encode(unique_id).decode(),
-        "rank_offset": rank_offset,
-        "world_size": num_ranks,
-        "packed": False,
-    }
-
-
-def update_info(weights: Sequence[WeightShape]) -> dict[str, Any]:
-    """Description of the tensors that follow, in their order (vLLM's NCCLWeightTransferUpdateInfo)."""
-    return {
-        "names": [weight.name for weight in weights],
-        "dtype_names": [str(weight.dtype).removeprefix("torch.") for weight in weights],
-        "shapes": [list(weight.shape) for weight in weights],
-    }
 
 
 def _send(group: Group, weights: Iterator[tuple[str, Tensor]]) -> int:
@@ -184,8 +169,8 @@ def _send(group: Group, weights: Iterator[tuple[str, Tensor]]) -> int:
     return num_bytes
 
 
-class CudaEndpoint:
-    """The current CUDA device.
+class CudaEndpoint(NcclLibrary):
+    """NCCL on the current CUDA device.
 
     Raises:
         WeightSyncError: there is no CUDA device, or no NCCL.
@@ -196,22 +181,14 @@ class CudaEndpoint:
             raise WeightSyncError("weightSync.backend nccl: the learner has no CUDA device; set backend: http")
         self._device = torch.device("cuda", torch.cuda.current_device())
         try:
-            self._library = NcclLibrary()
+            super().__init__()
         except NcclError as error:
             raise WeightSyncError(f"weightSync.backend nccl: {error}; set backend: http") from error
-
-    def version(self) -> int:
-        """See `Endpoint.version`."""
-        return self._library.version()
-
-    def unique_id(self) -> bytes:
-        """See `Endpoint.unique_id`."""
-        return self._library.unique_id()
 
     def join(self, unique_id: bytes, num_ranks: int) -> Group:
         """See `Endpoint.join`."""
         with torch.cuda.device(self._device):
-            communicator = Communicator.join(self._library, unique_id, num_ranks=num_ranks)
+            communicator = Communicator(self, unique_id, num_ranks=num_ranks)
             stream = torch.cuda.current_stream()
             communicator.greet(torch.zeros(1, device=self._device), stream.cuda_stream)
             stream.synchronize()
@@ -230,19 +207,6 @@ class _CudaGroup:
 
     def abort(self) -> None:
         self._communicator.abort()
-
-
-async def _wait_or_fail_fast(tasks: Sequence[asyncio.Task[Any]]) -> None:
-    """Wait for all, or raise the first error at once, because the others may wait for the failed one forever."""
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
-        for task in tasks:
-            if task.done():
-                task.result()
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def run_in_daemon[T](work: Callable[[], T], description: str, timeout_seconds: float) -> T:

@@ -6,7 +6,7 @@ that they expect.
 """
 
 import ctypes
-from typing import Any, Self
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -77,15 +77,11 @@ class NcclLibrary:
 class Communicator:
     """This process as rank 0 of a group with vLLM's workers, on the current CUDA device and stream."""
 
-    def __init__(self, library: NcclLibrary, handle: ctypes.c_void_p) -> None:
-        self._library, self._handle = library, handle
-
-    @classmethod
-    def join(cls, library: NcclLibrary, unique_id: bytes, *, num_ranks: int) -> Self:
+    def __init__(self, library: NcclLibrary, unique_id: bytes, *, num_ranks: int) -> None:
         """Join the group, and return once all ranks have joined."""
-        handle = ctypes.c_void_p()
-        library.call("ncclCommInitRank", ctypes.byref(handle), num_ranks, _UniqueId.from_buffer_copy(unique_id), 0)
-        return cls(library, handle)
+        self._library, self._handle = library, ctypes.c_void_p()
+        group = _UniqueId.from_buffer_copy(unique_id)
+        library.call("ncclCommInitRank", ctypes.byref(self._handle), num_ranks, group, 0)
 
     def greet(self, one: Tensor, stream: int) -> None:
         """Sum a float32 over all ranks, which is the first thing that vLLM's workers do in a group."""

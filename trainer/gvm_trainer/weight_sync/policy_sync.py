@@ -43,7 +43,7 @@ class PolicySync:
 
     def __post_init__(self) -> None:
         self._arrival = Arrival(self.client, self.spec.weight_sync.timeout_seconds)
-        self.client.after_restore(self._arrival.check_restored)
+        self.client.dispatcher.check_restored = self._arrival.check_restored
 
     async def send_ahead(self, *, version: int) -> None:
         """Start to push `version` while the servers are still sampling; see `WeightSync.send_ahead`."""
@@ -60,12 +60,12 @@ class PolicySync:
         Raises:
             WeightSyncError: a server does not accept the weights, or has a different policy from the trained one.
         """
-        await self.client.find_servers()  # waits, and reports it, if there are none
+        await self.client.dispatcher.find_servers()  # waits, and reports it, if there are none
         # Other backends restore a server when it is next used.
         rejoins = self.spec.weight_sync.backend == "nccl" and await self._arrival.has_stale_server()
-        async with self.client.syncing(version):
+        async with self.client.dispatcher.syncing(version):
             pushed = await self._send(version) if self._has_new_weights or rejoins else None
-        self.client.count_samples_as(version)
+        self.client.dispatcher.count_samples_as(version)
         is_due = pushed is not None and (self._num_pushes <= 2 or self._num_pushes % _PROBE_EVERY == 0)
         if is_due:
             self.parity.rounding = None  # it falls as the policy becomes more certain

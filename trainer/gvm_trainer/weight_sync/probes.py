@@ -91,7 +91,7 @@ async def probe_every_server(client: RolloutClient, contexts: Sequence[ModelInpu
         RolloutError: there are no servers, or one does not answer, for as long as the client waits.
     """
     probes: list[Sampled] = []
-    while left := sorted(set(await client.find_servers()) - {probe.server for probe in probes}):
+    while left := sorted(set(await client.dispatcher.find_servers()) - {probe.server for probe in probes}):
         for drawn in await wait_for_all(draw_probes(client, url, contexts) for url in left):
             probes += drawn
     return probes

@@ -40,24 +40,20 @@ class Relay:
         self._begun: set[str] = set()
         self._avoided = avoided
 
-    async def send(self, shard: dict[str, Any]) -> None:
-        """Return when all reachable servers have the announced shard.
-
-        Raises:
-            WeightSyncError: one of them cannot get it, not even from the learner.
-        """
-        await self._pass_on(shard, -1, None)
-
     def _children(self, place: int) -> range:
         first = RELAY_FAN_OUT * (place + 1)
         return range(first, min(first + RELAY_FAN_OUT, len(self._addresses)))
 
-    async def _pass_on(self, shard: dict[str, Any], place: int, peer: str | None) -> None:
-        """Send a shard to the servers below `place`, from the URL `peer` or else from the learner."""
+    async def send(self, shard: dict[str, Any], place: int = -1, peer: str | None = None) -> None:
+        """Bring an announced shard to the reachable servers below `place`, from the URL `peer` or else the learner.
+
+        Raises:
+            WeightSyncError: one of them cannot get it, not even from the learner.
+        """
 
         async def deliver(child: int) -> None:
             fetch = partial(self._fetch, shard=shard, peer=peer, is_relay=bool(self._children(child)))
-            await self._pass_on(shard, child, await self._reachable.call_one(self._addresses[child], fetch) or peer)
+            await self.send(shard, child, await self._reachable.call_one(self._addresses[child], fetch) or peer)
 
         await wait_for_all(map(deliver, self._children(place)))
 

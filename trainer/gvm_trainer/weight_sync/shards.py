@@ -40,10 +40,8 @@ class Shard:
 class Staging:
     """Host memory for the tensors of one shard, used again for all shards of a run.
 
-    Copying into new memory takes several times as long, because the kernel has to clear each page first.
-
-    Args:
-        shard_bytes: its size. A larger tensor enlarges it.
+    Copying into new memory takes several times as long, because the kernel has to clear each page first. A tensor
+    of more than `shard_bytes` enlarges it.
     """
 
     def __init__(self, shard_bytes: int = SHARD_BYTES) -> None:

@@ -9,14 +9,13 @@ import logging
 import secrets
 import shutil
 import time
-from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, NamedTuple
 
 from torch import Tensor
 
@@ -41,14 +40,12 @@ class _StagedWeights(NamedTuple):
 
 
 @dataclass(eq=False)
-class StagedWeightSync(ABC):
-    """The steps of both backends: prefetch, pause, init, start, fetch, then load and finish, resume.
+class FilesystemWeightSync:
+    """Servers read the shards from `directory`, which they share with the learner (server backend `gvm_filesystem`).
 
-    `init` is part of every push. It takes a millisecond, and restarted servers then need no special treatment.
+    The steps are prefetch, pause, init, start, fetch, then load and finish, resume. `init` is part of every push. It
+    takes a millisecond, and restarted servers then need no special treatment.
     """
-
-    _is_shared: ClassVar[bool]
-    """Whether servers read the files themselves, perhaps on other machines."""
 
     urls: Sequence[str]
     _: KW_ONLY
@@ -66,18 +63,10 @@ class StagedWeightSync(ABC):
         self._shards: list[Shard] = []
         self._ahead: _StagedWeights | None = None
         self._restoring: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-
-    @abstractmethod
-    def _init_info(self) -> dict[str, Any]:
+        self._base_url = ""
+        """What precedes a shard's path in the directory. Empty if servers read the files themselves."""
+        self._source: dict[str, Any] = {"directory": str(self.directory.resolve())}
         """What a server needs before its first shard."""
-
-    @abstractmethod
-    def _location(self, shard: Shard) -> str:
-        """Where a server finds a shard."""
-
-    @abstractmethod
-    async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
-        """Let the servers download shards while later ones are being written. None follows the last one."""
 
     async def send_ahead(self, weights: Weights, version: int) -> None:
         """Write the shards, and let the servers download them; see `WeightSync.send_ahead`."""
@@ -139,6 +128,9 @@ class StagedWeightSync(ABC):
             prefetching.cancel()
         return _StagedWeights(version, shards, seconds=time.monotonic() - start)
 
+    async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
+        """Do nothing with the shards that are being written, because servers read the files in place."""
+
     @asynccontextmanager
     async def _track_addresses(self) -> AsyncIterator[list[Address]]:
         """The servers' addresses. Calls to those that disappear during the block are interrupted."""
@@ -169,17 +161,21 @@ class StagedWeightSync(ABC):
                 await reachable.try_call_all(ServerControl.resume)
         return reachable.lost
 
+    def _location(self, shard: Shard) -> str:
+        return f"{self._base_url}{shard.path.parent.name}/{shard.path.name}"
+
     async def _fetch(self, control: ServerControl, shards: list[dict[str, Any]]) -> None:
-        await control.init(self._init_info())
+        await control.init(self._source)
         await control.start()
         await control.update({"stage": "fetch", "shards": shards})
 
     def _stage(
         self, folder: Path, announce: Callable[[Shard], None], weights: Iterator[tuple[str, Tensor]]
     ) -> list[Shard]:
-        remedy = FEWER_CHECKPOINTS if self._is_shared else "set TMPDIR to a folder on another disk"
+        is_shared = not self._base_url
+        remedy = FEWER_CHECKPOINTS if is_shared else "set TMPDIR to a folder on another disk"
         with writing(folder, remedy=remedy):
-            return write_shards(folder, weights, staging=self._staging, is_shared=self._is_shared, on_written=announce)
+            return write_shards(folder, weights, staging=self._staging, is_shared=is_shared, on_written=announce)
 
     def _keep_only(self, folder: Path) -> None:
         for path in self.directory.iterdir():
@@ -196,10 +192,9 @@ async def _commit(control: ServerControl, version: int) -> None:
 
 
 @dataclass(eq=False, kw_only=True)
-class HttpWeightSync(StagedWeightSync):
-    """Servers fetch from a file server on rank 0, and from each other (server backend `gvm_http`)."""
+class HttpWeightSync(FilesystemWeightSync):
+    """Servers fetch the shards from a file server on rank 0, and from each other (server backend `gvm_http`)."""
 
-    _is_shared = False
     advertise_host: str
     """Name or address under which servers reach this process."""
     port: int
@@ -210,22 +205,18 @@ class HttpWeightSync(StagedWeightSync):
     def __post_init__(self) -> None:
         super().__post_init__()
         # Both ends belong to this run, so the token does not have to be configured or stored.
-        self._token = secrets.token_urlsafe(32)
+        token = secrets.token_urlsafe(32)
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._server = FileServer(self.directory, host=self.bind_host, port=self.port, token=self._token)
+        self._server = FileServer(self.directory, host=self.bind_host, port=self.port, token=token)
         self._avoided: dict[str, float] = {}
         host = f"[{self.advertise_host}]" if ":" in self.advertise_host else self.advertise_host
-        self._base_url = f"http://{host}:{self._server.port}"
-
-    def _init_info(self) -> dict[str, Any]:
-        return {"token": self._token, "timeout_seconds": 60.0, "attempts": 3}  # the longest pause between two bytes
-
-    def _location(self, shard: Shard) -> str:
-        return f"{self._base_url}/{shard.path.parent.name}/{shard.path.name}"
+        self._base_url = f"http://{host}:{self._server.port}/"
+        self._source = {"token": token, "timeout_seconds": 60.0, "attempts": 3}  # the longest pause between two bytes
 
     async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
+        """Let the servers download shards while later ones are being written. None follows the last one."""
         async with self._track_addresses() as addresses, connected(addresses, self.timeout_seconds) as reachable:
-            relay, sending = Relay(reachable, self._init_info(), port=self._server.port, avoided=self._avoided), []
+            relay, sending = Relay(reachable, self._source, port=self._server.port, avoided=self._avoided), []
             try:
                 while shard := await written.get():
                     sending.append(asyncio.create_task(relay.send(shard.announce(self._location(shard)))))
@@ -239,18 +230,3 @@ class HttpWeightSync(StagedWeightSync):
         """Stop serving and delete the shards."""
         self._server.close()
         super().close()
-
-
-class FilesystemWeightSync(StagedWeightSync):
-    """Servers read from `directory`, which they share with the learner (server backend `gvm_filesystem`)."""
-
-    _is_shared = True
-
-    def _init_info(self) -> dict[str, Any]:
-        return {"directory": str(self.directory.resolve())}
-
-    def _location(self, shard: Shard) -> str:
-        return f"{shard.path.parent.name}/{shard.path.name}"
-
-    async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
-        """Do nothing, because servers read the files in place."""

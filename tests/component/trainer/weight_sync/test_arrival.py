@@ -95,7 +95,7 @@ class Both:
     def iterate(self, version: int, changed=NAMES, num_updates=1):
         self.num_updates += num_updates
         self.trained |= dict.fromkeys(changed, 1 + version * 1e-6)
-        self.sync.client._dispatcher._changed = asyncio.Event()  # each call has its own event loop
+        self.sync.client.dispatcher._changed = asyncio.Event()  # each call has its own event loop
         return asyncio.run(self.sync.push(version=version))
 
 
@@ -186,7 +186,7 @@ def test_a_server_that_is_restored_with_wrong_weights_draws_no_sample(monkeypatc
     both = WithFingerprints(monkeypatch)
     both.iterate(0)
     assert not both.sync.warnings
-    both.version, both.sync.client._dispatcher._on_stale = "default", restore
+    both.version, both.sync.client.dispatcher._on_stale = "default", restore
     with pytest.raises(RolloutError, match="1 of 6 weights are not the learner's"):
         sample(both.sync.client, requests_for("p", 1))
 

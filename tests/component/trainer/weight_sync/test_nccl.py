@@ -257,7 +257,7 @@ def test_the_c_functions_get_what_their_header_asks_for(library: Path) -> None:
     nccl = NcclLibrary(str(library))
     unique_id = nccl.unique_id()
     assert (unique_id, nccl.version()) == (bytes(range(128)), 22907)
-    group = Communicator.join(nccl, unique_id, num_ranks=5)
+    group = Communicator(nccl, unique_id, num_ranks=5)
     group.greet(torch.zeros(1), stream=2**40 + 1)
     group.broadcast(torch.ones(3, 2, dtype=torch.bfloat16), stream=7)
     group.abort()
@@ -271,7 +271,7 @@ def test_the_c_functions_get_what_their_header_asks_for(library: Path) -> None:
         ["abort", 1, 0, 0, 0, 0, 0],
     ]
     with pytest.raises(NcclError, match="ncclCommInitRank: internal error"):
-        Communicator.join(nccl, unique_id, num_ranks=101)
+        Communicator(nccl, unique_id, num_ranks=101)
 
 
 @pytest.mark.gpu

@@ -69,7 +69,7 @@ def test_waiting_ends_when_the_last_server_is_healthy() -> None:
 async def ready(servers: Servers, seconds: float = 5) -> list[str]:
     async with open_client(servers) as client:
         await client.wait_until_ready(seconds)
-        return await client.find_servers()
+        return await client.dispatcher.find_servers()
 
 
 def test_waiting_names_the_server_that_is_not_ready_in_the_log_and_at_its_end(caplog) -> None:
@@ -194,7 +194,7 @@ def test_servers_stay_known_while_the_name_service_does_not_answer() -> None:
 
     async def run() -> list[Completion]:
         async with follow(Servers(), names) as client:
-            await client.find_servers()
+            await client.dispatcher.find_servers()
             names.answers = False
             return await collect(client, requests)
 

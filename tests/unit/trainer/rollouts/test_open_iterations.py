@@ -27,7 +27,7 @@ def across_syncs(*labels: str) -> Completion:
             drawing = asyncio.create_task(collect(client, requests_for("p", 1)))
             await until(lambda: bool(servers.bodies["a"]))
             client.expected_version = 6
-            async with client.syncing(7):
+            async with client.dispatcher.syncing(7):
                 ended.set()
                 return (await drawing)[0]
 
@@ -60,7 +60,7 @@ def test_a_sync_waits_for_a_server_that_is_being_restored() -> None:
             client.expected_version = 5
             drawing = asyncio.create_task(collect(client, requests_for("p", 1)))
             await until(lambda: bool(events))
-            async with client.syncing(6):
+            async with client.dispatcher.syncing(6):
                 events.append("synced")
             await drawing
 
