@@ -58,6 +58,11 @@ def finite(value: float | None) -> float | None:
     return value if value is not None and math.isfinite(value) else None
 
 
+def share(part: float | None, whole: float | None) -> float | None:
+    """None if either was not measured, or if the whole is 0."""
+    return part / whole if part is not None and whole else None
+
+
 def iteration_span(first: int, last: int) -> str:
     """For example: iterations 3 to 10."""
     return f"iteration {last:,}" if first == last else f"iterations {first:,} to {last:,}"

@@ -112,6 +112,11 @@ def base_of(folder: str) -> tuple[str, str | None] | None:
     return base, config.get("revision")
 
 
+def read_settings(file: Path) -> dict[str, Any]:
+    """The content of one of a model's JSON files. Empty if it has no such file."""
+    return dict(json.loads(file.read_bytes())) if file.is_file() else {}
+
+
 def read_adapter_config(folder: str) -> dict[str, Any]:
     """PEFT's configuration of the adapter in a directory.
 

@@ -9,15 +9,11 @@ from operator import attrgetter
 
 from gvm_api.base import field_docstrings
 from gvm_api.iteration import Gauge, IterationRecord
+from gvm_api.wording import share
 from gvm_metrics.family import JOB, Family, gauge
 
 Read = Callable[[IterationRecord], float | None]
 """Returns None if the value was not measured."""
-
-
-def share(part: float | None, whole: float | None) -> float | None:
-    """None if either was not measured, or if the whole is 0."""
-    return part / whole if part is not None and whole else None
 
 
 _CALCULATED: dict[Family, Read] = {

@@ -128,7 +128,7 @@ async def _build_loop(
         allocator=setup.peers.allocator,
         collective=collective,
         reporter=reporter,
-        known_rates=known_rates.rates if known_rates else None,
+        known_rates=known_rates,
     )
     estimator = replace(estimator, strata=schedule.strata)
     extensions = await open_extensions(

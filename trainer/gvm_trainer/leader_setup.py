@@ -39,7 +39,8 @@ from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.services import Services
 from gvm_tasks.workers.setup import when_available
-from gvm_trainer.allocation.stored_rates import StoredRates
+from gvm_trainer.allocation.known_rates import KnownRates
+from gvm_trainer.allocation.stored_rates import rates_of_run
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.migrations.examples import SFT_AGAIN, names_examples
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
@@ -237,16 +238,16 @@ class LeaderSetup:
         # The record is replaced once the checkpoint has loaded, so later starts find nothing to say.
         return inputs, [*successions(recorded_manifest(RunDirectory(self.settings.run_dir).job), self.job), *warnings]
 
-    async def known_rates(self, reporter: Reporter) -> StoredRates | None:
+    async def known_rates(self, reporter: Reporter) -> KnownRates | None:
         """The job's `allocation.knownRates`, or those with which the run began."""
         with as_invalid_input():
             sets = [source.problems for source in by_source(self.training)]
-            stored = await asyncio.to_thread(StoredRates.of, self.spec, self.checkpoints.latest(), sets)
-        if stored is not None:
-            logger.info("%s", stored.rates.summary)
-            if stored.rates.warnings:
-                reporter.warn(joined(stored.rates.warnings))
-        return stored
+            rates = await asyncio.to_thread(rates_of_run, self.spec, self.checkpoints.latest(), sets)
+        if rates is not None:
+            logger.info("%s", rates.summary)
+            if rates.warnings:
+                reporter.warn(joined(rates.warnings))
+        return rates
 
     async def go_back(self) -> None:
         """Go back if `gvm resume` has asked for that. This is the last step, so that a refusal has moved nothing."""

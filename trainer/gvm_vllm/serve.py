@@ -13,7 +13,8 @@ from collections.abc import Sequence
 
 from gvm_api import env
 from gvm_api.outages import DEADLINE_SECONDS, Outage
-from gvm_api.spec.model import SERVED_RANKS, ModelSpec
+from gvm_api.spec import ModelSpec
+from gvm_api.spec.values import SERVED_RANKS
 from gvm_host import gpus
 from gvm_host.hub import HUB, patiently
 from gvm_host.model_folder import is_hub_id, read_adapter_config

@@ -13,6 +13,7 @@ from gvm_api.job_file.reward_use import undefined_correctness
 from gvm_api.selection import usual_group_size
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
+from gvm_api.wording import shortened
 from gvm_checks.dry_run.episodes import REASONING, Attempt, replies
 from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, load_failure, not_installed_warning
 from gvm_checks.dry_run.incentives import Judged, evasion_warning, incentive_warnings
@@ -281,5 +282,4 @@ def _value(part: RewardPart, attempt: Attempt, verdict: Verdict, *, with_outcome
 
 
 def _shorten(text: str) -> str:
-    line = " ".join(text.split())
-    return f'"{line}"' if len(line) <= _LONGEST_SHOWN else f'"{line[: _LONGEST_SHOWN - 1]}…"'
+    return f'"{shortened(text, _LONGEST_SHOWN)}"'

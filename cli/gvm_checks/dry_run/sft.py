@@ -133,7 +133,6 @@ def _tokenised(
     spec: JobSpec, tokenizer: Tokenizer, tools: EpisodeTools, say: Say, on_progress: OnProgress
 ) -> tuple[str, Iterator[_Response]]:
     # These need transformers.
-    from gvm_tasks.prompts.lazy_prompts import rendered_prompt
     from gvm_tasks.prompts.loading import prompts_of
     from gvm_tasks.prompts.prompt_set import by_source
     from gvm_trainer.sft.end_token import end_token_warnings
@@ -151,7 +150,7 @@ def _tokenised(
     writer = Writer(spec, tokenizer)
 
     def prompt_of(row: WorkedRow) -> Prompt:
-        return rendered_prompt(row.prompt, row.problem, by_source(training)[row.source].renderer)
+        return by_source(training)[row.source].renderer.rendered([row.prompt], [row.problem])[0]
 
     def as_sampled(example: Example) -> _Response:
         prompt = prompt_of(example.row)

@@ -3,10 +3,9 @@
 import json
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from gvm_api.spec import JobSpec
-from gvm_host.model_folder import is_adapter
+from gvm_host.model_folder import is_adapter, read_settings
 
 _KEPT = ("bos_token_id", "eos_token_id", "pad_token_id", "cache_implementation", "use_cache", "transformers_version")
 """The model's defaults for generation that are kept. A run ignores the others, such as penalties and top_k."""
@@ -82,8 +81,3 @@ def _tokenizer_end(folder: Path) -> int | None:
     end = read_settings(folder / "tokenizer_config.json").get("eos_token")
     added = read_settings(folder / "tokenizer.json").get("added_tokens", ())
     return next((token["id"] for token in added if token["content"] == end), None)
-
-
-def read_settings(file: Path) -> dict[str, Any]:
-    """The content of one of a model's JSON files. Empty if it has no such file."""
-    return dict(json.loads(file.read_bytes())) if file.exists() else {}

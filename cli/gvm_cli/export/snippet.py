@@ -7,8 +7,8 @@ from pathlib import Path
 
 from gvm_api import resolved
 from gvm_api.spec import DatasetSpec, JobSpec
-from gvm_cli.export.serving import read_settings, sampling_of
-from gvm_host.model_folder import is_adapter
+from gvm_cli.export.serving import sampling_of
+from gvm_host.model_folder import is_adapter, read_settings
 from gvm_runs.inputs import PromptFrame, RunInputs
 
 _COLUMN = re.compile(r"(?<![\w^}]){[^\W\d]\w+(?::[A01])?}")

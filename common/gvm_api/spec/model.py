@@ -7,7 +7,6 @@ from pydantic import Field
 from gvm_api.base import UNSET, SpecPart
 from gvm_api.spec.affects import Inputs, Learning
 from gvm_api.spec.rules.hardware import JOB_MODEL, LORA
-from gvm_api.spec.values import SERVED_RANKS as SERVED_RANKS
 from gvm_api.spec.values import Location, Name, Positive, Template
 
 

@@ -6,6 +6,7 @@ from pydantic import Field
 
 from gvm_api.base import Contract
 from gvm_api.iteration import IterationRecord, VarianceKind
+from gvm_api.wording import share
 from gvm_runs.figures.intervals import score_estimate
 from gvm_runs.figures.stages import other_seconds
 from gvm_runs.figures.unjudged import reward_caveat
@@ -50,8 +51,8 @@ def chart_values(line: IterationRecord) -> dict[str, float | None]:
         "random_gradient_share": useful_at_random,
         "chosen_reward": line.reward_mean if has_estimated_reward([line]) else None,
         "sampled_reward": None if has_estimated_reward([line]) else line.reward_mean,
-        "sampled_share": _share(line.num_sampled, line.num_prompts),
-        "explored_share": _share(line.num_explored, line.num_prompts),
+        "sampled_share": share(line.num_sampled, line.num_prompts),
+        "explored_share": share(line.num_explored, line.num_prompts),
         "old_policy_kl": line.kl if has_moved_since_sampling(line) else None,
         "other_seconds": other_seconds(line),
         "num_graded_sets": sum(score.is_graded for score in line.scores.values()),
@@ -85,7 +86,7 @@ def gradient_share(lines: Iterable[IterationRecord]) -> float | None:
     A group is all samples of one prompt. Under RAFT it needs an accepted sample, and under GRPO different rewards.
     """
     counts = [count for line in lines if (count := _count_groups(line))]
-    return _share(sum(num_useful for num_useful, _ in counts), sum(num_sampled for _, num_sampled in counts))
+    return share(sum(num_useful for num_useful, _ in counts), sum(num_sampled for _, num_sampled in counts))
 
 
 def useful_shares(line: IterationRecord) -> tuple[float, float] | None:
@@ -119,10 +120,10 @@ def accept_rate_repeats_reward(line: IterationRecord) -> bool:
 
 def _gradient_share_repeats_reward(line: IterationRecord) -> bool:
     """Whether each group is one sample, which gives a gradient if its reward is 1, as under RAFT."""
-    share, reward = gradient_share([line]), line.reward_mean
-    if share is None or reward is None or line.num_samples != line.num_sampled:
+    with_gradient, reward = gradient_share([line]), line.reward_mean
+    if with_gradient is None or reward is None or line.num_samples != line.num_sampled:
         return False
-    return abs(share - reward) < _ROUNDING_NOISE
+    return abs(with_gradient - reward) < _ROUNDING_NOISE
 
 
 def _count_groups(line: IterationRecord) -> tuple[float, int] | None:
@@ -136,7 +137,3 @@ def _count_groups(line: IterationRecord) -> tuple[float, int] | None:
     if line.reference_kl or (line.step == 1 and line.zero_gradient_fraction == 0):
         return None
     return (1 - line.zero_gradient_fraction) * num_sampled, num_sampled
-
-
-def _share(part: float | None, whole: int | None) -> float | None:
-    return part / whole if part is not None and whole else None

@@ -11,7 +11,7 @@ from typing import Any
 from gvm_api import env, names, resolved
 from gvm_api.gpu_time.server_memory import SHARE, SHARE_TAKEN, SLEEP_MODE, num_places
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, PodSpec
-from gvm_api.spec.model import SERVED_RANKS
+from gvm_api.spec.values import SERVED_RANKS
 from gvm_host import gpus
 from gvm_operator.children.site import PORT, Site
 

@@ -10,7 +10,7 @@ from gvm_api.load import validate_job, with_overrides
 from gvm_operator.children.manifests import job_file
 from gvm_tasks.prompts.evaluation_sets import evaluation_input
 from gvm_tasks.prompts.job_problems import read_problems
-from gvm_trainer.allocation.stored_rates import StoredRates
+from gvm_trainer.allocation.stored_rates import rates_of_run
 
 JOB = {
     "spec/dataset": {"path": "sums.jsonl"},
@@ -64,15 +64,15 @@ def test_set_fingerprint_changes_only_with_inputs_that_affect_scores(change, dif
 
 def test_a_resumed_run_keeps_its_rates_and_refuses_a_source_with_others():
     Path("job.yaml").write_text(job_file(job_of()))
-    StoredRates.of(job_of().spec, None).save(Path())
+    rates_of_run(job_of().spec, None).save(Path())
     write_rows("sums.jsonl", rate="1/8", renamed="4/8", other="5/8")
     for column in ("rate", "renamed"):
-        resumed = StoredRates.of(job_of(f"allocation.knownRates.column={column}").spec, Path())
-        assert resumed.rates.results.tolist() == [[4, 8]] * 2
+        resumed = rates_of_run(job_of(f"allocation.knownRates.column={column}").spec, Path())
+        assert resumed.results.tolist() == [[4, 8]] * 2
     with pytest.raises(ValueError, match="not the rates with which this run started"):
-        StoredRates.of(job_of("allocation.knownRates.column=other").spec, Path())
+        rates_of_run(job_of("allocation.knownRates.column=other").spec, Path())
 
 
 def test_a_run_that_only_has_a_checksum_of_its_rates_resumes_and_says_if_they_differ():
     Path("known_rates.sha256").write_text("0" * 64)
-    assert "its release did not store them" in str(StoredRates.of(job_of().spec, Path()).rates.warnings[-1])
+    assert "its release did not store them" in str(rates_of_run(job_of().spec, Path()).warnings[-1])

@@ -5,7 +5,6 @@ row's text from special tokens, and Qwen's need torchvision.
 """
 
 import itertools
-import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ from transformers import AutoConfig, AutoImageProcessor, PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import ModelSpec
+from gvm_host.model_folder import read_settings
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import PlacedImage, TokensWithImages
 
@@ -57,7 +57,8 @@ class ImageProcessor:
         if self.kind in QWEN and "size" in settings:  # the model's own min_pixels and max_pixels would replace it
             raise SpecError(_FIELD, "size is not supported for Qwen", "use min_pixels, max_pixels")
         if self.kind == "idefics3":
-            self._check_tiles(tokens_per_tile or _processor_config(folder).get(_TOKENS_PER_TILE))
+            file = Path(folder, "processor_config.json")
+            self._check_tiles(tokens_per_tile or read_settings(file).get(_TOKENS_PER_TILE))
 
     def tensors(self, images: Sequence[Image]) -> dict[str, Any]:
         """The arguments of the model's `get_image_features`."""
@@ -141,11 +142,6 @@ class ImageProcessor:
         if num_tokens != self._tile_features:
             reason = f"a tile of {edge} pixels has {self._tile_features} tokens, not {num_tokens}"
             raise SpecError(_FIELD, reason, f"set {_TOKENS_PER_TILE}: {self._tile_features}")
-
-
-def _processor_config(folder: str) -> dict[str, Any]:
-    file = Path(folder, "processor_config.json")
-    return dict(json.loads(file.read_text(encoding="utf-8"))) if file.is_file() else {}
 
 
 def _token(tokenizer: PreTrainedTokenizerBase, token_id: int) -> str:

@@ -15,11 +15,6 @@ _MAX_REMEMBERED_TOKENS = 2**21
 """About 100 MB of prompts, which is all of a small data set."""
 
 
-def rendered_prompt(prompt: Prompt, problem: Problem, renderer: PromptRenderer) -> Prompt:
-    """A problem's prompt with its text and tokens."""
-    return renderer.rendered([prompt], [problem])[0]
-
-
 class LazyPrompts(Sequence[Prompt]):
     """The prompts of the rows with these numbers, rendered when they are asked for."""
 

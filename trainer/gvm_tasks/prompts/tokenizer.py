@@ -1,6 +1,5 @@
 """The model's tokenizer: loaded as its files define it, and which token ends an answer."""
 
-import json
 from contextlib import suppress
 from os.path import commonprefix
 from pathlib import Path
@@ -10,7 +9,7 @@ from jinja2 import TemplateError
 from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedTokenizerFast
 
 from gvm_api.spec import DatasetSpec, ModelSpec
-from gvm_host.model_folder import has_tokenizer
+from gvm_host.model_folder import has_tokenizer, read_settings
 from gvm_host.model_source import locate
 from gvm_host.tokenizer_file import read_tokenizer
 from gvm_host.user_code import mounted_path
@@ -70,8 +69,7 @@ def stop_tokens(tokenizer: PreTrainedTokenizerBase, folder: str | None = None) -
 
 def configured_end_tokens(folder: str, name: str) -> set[int]:
     """The `eos_token_id` in one of a model's files."""
-    file = Path(folder, name)
-    settings = json.loads(file.read_text(encoding="utf-8-sig")) if file.is_file() else {}
+    settings = read_settings(Path(folder, name))
     ends = (settings.get("text_config", {}) | settings).get("eos_token_id")
     return {end for end in (ends if isinstance(ends, list) else [ends]) if end is not None}
 

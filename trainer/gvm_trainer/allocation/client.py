@@ -4,7 +4,6 @@ It also retries. Every change is identified by (iteration, block, key), so a rep
 """
 
 import errno
-import logging
 import time
 from collections.abc import Awaitable, Sequence
 from typing import Any, Self
@@ -21,8 +20,6 @@ from gvm_runs.disk.storage import StorageError
 from gvm_trainer.allocation.journal import JournalEntry, Route
 from gvm_trainer.process import stopping
 from gvm_trainer.process.readiness import wait_for
-
-logger = logging.getLogger(__name__)
 
 
 class AllocatorError(RuntimeError):

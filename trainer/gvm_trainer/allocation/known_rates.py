@@ -16,17 +16,18 @@ from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.rate_cells import as_results
 from gvm_tasks.rollout_logs import LoggedAcceptance, key_of, read_log
 from gvm_tasks.rollout_logs.matching import LogMatcher
-from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.allocation.saved_arrays import FloatArray, save_arrays
 
 FIELD = "spec.allocation.knownRates"
 OTHER_RATES = f"{FIELD}: these are not the rates with which this run started"
+RATES_FILE = "known_rates.safetensors"
 
 Progress = Callable[[int, int], None]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KnownRates:
-    """Results by prompt ID."""
+    """Results by prompt ID. They are a part of every checkpoint, see `parts.Part`."""
 
     keys: NDArray[np.uint64]
     """`key_of` the IDs, ascending."""
@@ -49,6 +50,13 @@ class KnownRates:
         """Accepted and all samples of each prompt. Both are 0 if nothing is known."""
         accepted, samples = _look_up(self.keys, self.results, map(key_of, ids)).T
         return accepted, samples
+
+    def save(self, directory: Path) -> None:
+        """Write the rates."""
+        save_arrays(directory / RATES_FILE, keys=self.keys, results=self.results)
+
+    def load(self, directory: Path) -> None:
+        """Does nothing, because `stored_rates` has read them."""
 
 
 def load_known_rates(

@@ -1,62 +1,44 @@
-"""Keeps `allocation.knownRates` in every checkpoint, so that a resumed run does not need their source."""
+"""Takes `allocation.knownRates` from a checkpoint, so that a resumed run does not need their source."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.problems import Problems
-from gvm_trainer.allocation.known_rates import OTHER_RATES, KnownRates, load_known_rates
-from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
+from gvm_trainer.allocation.known_rates import OTHER_RATES, RATES_FILE, KnownRates, load_known_rates
+from gvm_trainer.allocation.saved_arrays import load_arrays
 from gvm_trainer.checkpoints.migrations.known_rates import reloaded_rates
 
-_RATES = "known_rates.safetensors"
 
+def rates_of_run(spec: JobSpec, checkpoint: Path | None, sets: Sequence[Problems] = ()) -> KnownRates | None:
+    """The rates of a run that begins, or resumes from this checkpoint. None if the job has none.
 
-@dataclass(frozen=True, slots=True)
-class StoredRates:
-    """A part of every checkpoint, see `parts.Part`."""
-
-    rates: KnownRates
-
-    @classmethod
-    def of(cls, spec: JobSpec, checkpoint: Path | None, sets: Sequence[Problems] = ()) -> Self | None:
-        """The rates of a run that begins, or resumes from this checkpoint. None if the job has none.
-
-        Raises:
-            ValueError: see `load_known_rates`. Or the job now names other rates than the run started with.
-        """
-        if checkpoint is not None and _has_rates_for(spec, checkpoint):
-            return cls(_read(checkpoint))
-        if checkpoint is not None and (reloaded := reloaded_rates(spec, checkpoint, sets)):
-            return cls(reloaded)
-        if (rates := load_known_rates(spec, sets=sets)) is None:
-            return None
-        if checkpoint is None or ((checkpoint / _RATES).exists() and rates.checksum == _read(checkpoint).checksum):
-            return cls(rates)
-        raise ValueError(
-            f"{OTHER_RATES}; change it back, or start anew with gvm run FILE --new, or as a job with another name"
-        )
-
-    def save(self, directory: Path) -> None:
-        """Write the rates."""
-        save_arrays(directory / _RATES, keys=self.rates.keys, results=self.rates.results)
-
-    def load(self, directory: Path) -> None:
-        """Does nothing, because `of` has read them."""
+    Raises:
+        ValueError: see `load_known_rates`. Or the job now names other rates than the run started with.
+    """
+    if checkpoint is not None and _has_rates_for(spec, checkpoint):
+        return _read(checkpoint)
+    if checkpoint is not None and (reloaded := reloaded_rates(spec, checkpoint, sets)):
+        return reloaded
+    if (rates := load_known_rates(spec, sets=sets)) is None or checkpoint is None:
+        return rates
+    if (checkpoint / RATES_FILE).exists() and rates.checksum == _read(checkpoint).checksum:
+        return rates
+    raise ValueError(
+        f"{OTHER_RATES}; change it back, or start anew with gvm run FILE --new, or as a job with another name"
+    )
 
 
 def _has_rates_for(spec: JobSpec, checkpoint: Path) -> bool:
     """Whether the checkpoint contains rates, and the job still names the source that they came from."""
-    if not (checkpoint / _RATES).exists():
+    if not (checkpoint / RATES_FILE).exists():
         return False
     recorded = load_job(checkpoint / "job.yaml", is_recorded=True, skips_unknown=True).spec
     return recorded.allocation.known_rates == spec.allocation.known_rates
 
 
 def _read(checkpoint: Path) -> KnownRates:
-    arrays = load_arrays(checkpoint / _RATES, "keys", "results")
+    arrays = load_arrays(checkpoint / RATES_FILE, "keys", "results")
     summary = f"the known rates are those in {checkpoint.name}"
     return KnownRates(keys=arrays["keys"], results=arrays["results"], summary=summary, warnings=())

@@ -18,8 +18,9 @@ from gvm_api.iteration import IterationRecord, Metric, VarianceKind
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import SftProgress
 from gvm_api.wire import PriorSource
+from gvm_api.wording import share
 from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS, STAGES
-from gvm_metrics.iteration_gauges import ITERATION_GAUGES, share
+from gvm_metrics.iteration_gauges import ITERATION_GAUGES
 from gvm_metrics.learner import LEARNER
 from gvm_metrics.registry import Registry
 from gvm_runs.figures.learning_curve import LearningCurve

@@ -29,9 +29,8 @@ from gvm_api.iteration import (
 from gvm_api.load import one_line
 from gvm_api.progress import Progress
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
-from gvm_api.wording import shortened, without_numbers
+from gvm_api.wording import share, shortened, without_numbers
 from gvm_host.concurrency import in_background
-from gvm_metrics.iteration_gauges import share
 from gvm_runs.directory import resumption_after
 from gvm_runs.display.decisions import decision_text
 from gvm_runs.display.summary import iteration_warnings, summary_line

@@ -16,7 +16,7 @@ from torch import nn
 from gvm_api.gpu_time.gpus import gpu_called
 from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import JobSpec
-from gvm_metrics.iteration_gauges import share
+from gvm_api.wording import share
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
