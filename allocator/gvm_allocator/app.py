@@ -25,23 +25,10 @@ from gvm_allocator.service.jobs import Jobs, NotFoundError, UnknownJobError
 from gvm_allocator.service.ledger import ConflictError
 from gvm_allocator.service.metrics import Metrics, RequestTimes
 from gvm_allocator.service.store import FullError, Store
+from gvm_api import wire
 from gvm_api.base import Contract
 from gvm_api.load import spec_error
 from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
-from gvm_api.wire import (
-    LedgerTotals,
-    ObserveRequest,
-    ObserveResponse,
-    Plan,
-    PlanRequest,
-    PosteriorRequest,
-    PosteriorResponse,
-    PromptPosterior,
-    RegisterJob,
-    Rules,
-    RulesRequest,
-    Snapshot,
-)
 from gvm_runs import hub_commits
 
 _MOST_REQUESTS = 1000
@@ -128,7 +115,7 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
     router = APIRouter(prefix="/v1/jobs/{job}", route_class=_guarded_route_class(bearer))
 
     @router.put("")
-    def register(job: str, body: RegisterJob) -> RegisterJob:
+    def register(job: str, body: wire.RegisterJob) -> wire.RegisterJob:
         """Register a job, or change its settings. Earlier results are kept."""
         jobs.register(job, body.allocation, body.family)
         metrics.register_job(job)
@@ -139,8 +126,8 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
         """Delete a job with all its results. This succeeds even if the job does not exist."""
         jobs.forget(job)
 
-    @router.post("/observations", response_model=ObserveResponse)
-    def observe(job: str, body: ObserveRequest) -> Response:
+    @router.post("/observations", response_model=wire.ObserveResponse)
+    def observe(job: str, body: wire.ObserveRequest) -> Response:
         """Report the results of samples, from which the allocator updates its estimates."""
         answer = jobs.observe(job, body)
         if not answer.is_repeat:
@@ -148,8 +135,8 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
             metrics.set_known_prompts(job, jobs.num_known(job))
         return _json(answer)
 
-    @router.post("/plans", response_model=Plan)
-    def plan(job: str, body: PlanRequest) -> Response:
+    @router.post("/plans", response_model=wire.Plan)
+    def plan(job: str, body: wire.PlanRequest) -> Response:
         """Divide a budget of samples among prompts, for the second of two stages."""
         started = time.perf_counter()
         new_plan, is_repeat = jobs.plan(job, body)
@@ -157,8 +144,8 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
             metrics.count_plan(job, new_plan, time.perf_counter() - started)
         return _json(new_plan)
 
-    @router.post("/rules", response_model=Rules)
-    def rules(job: str, body: RulesRequest) -> Response:
+    @router.post("/rules", response_model=wire.Rules)
+    def rules(job: str, body: wire.RulesRequest) -> Response:
         """Get the number of samples for each of an iteration's prompts, before sampling them."""
         started = time.perf_counter()
         new_rules, is_repeat = jobs.rules(job, body)
@@ -166,7 +153,7 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
             metrics.count_rules(job, new_rules, time.perf_counter() - started)
         return _json(new_rules)
 
-    @router.get("/plans/{iteration}/{block}", response_model=Plan)
+    @router.get("/plans/{iteration}/{block}", response_model=wire.Plan)
     def read_plan(job: str, iteration: int, block: int) -> Response:
         """Read the newest plan for a block of prompts again."""
         return _json(jobs.read_plan(job, iteration, block))
@@ -176,27 +163,27 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
         job: str,
         ids: Annotated[list[str] | None, Query(description="A prompt's ID; repeat it for each prompt.")] = None,
         limit: Annotated[int, Query(ge=1, description="The largest number of prompts to return.")] = 1000,
-    ) -> list[PromptPosterior]:
+    ) -> list[wire.PromptPosterior]:
         """Read the estimates for the given prompts, or for all prompts up to the limit."""
         return jobs.posterior(job, ids, limit)
 
-    @router.post("/posterior", response_model=PosteriorResponse)
-    def known(job: str, body: PosteriorRequest) -> Response:
+    @router.post("/posterior", response_model=wire.PosteriorResponse)
+    def known(job: str, body: wire.PosteriorRequest) -> Response:
         """Read the estimates for those of the given prompts that have been visited."""
-        return _json(PosteriorResponse(prompts=tuple(jobs.known(job, body.prompt_ids))))
+        return _json(wire.PosteriorResponse(prompts=tuple(jobs.known(job, body.prompt_ids))))
 
     @router.get("/ledger")
-    def ledger(job: str) -> LedgerTotals:
+    def ledger(job: str) -> wire.LedgerTotals:
         """Read the job's totals of samples, tokens and budget."""
         return jobs.totals(job)
 
-    @router.get("/snapshot", response_model=Snapshot)
+    @router.get("/snapshot", response_model=wire.Snapshot)
     def snapshot(job: str) -> Response:
         """Read the job's complete state, to store it in a checkpoint."""
         return _json(jobs.snapshot(job))
 
     @router.put("/snapshot", status_code=204)
-    def restore(job: str, body: Snapshot) -> None:
+    def restore(job: str, body: wire.Snapshot) -> None:
         """Replace the job's state by a snapshot. Requests made since the snapshot may then be repeated."""
         jobs.restore(job, body)
         metrics.set_known_prompts(job, jobs.num_known(job))

@@ -19,13 +19,7 @@ from gvm_checks.dry_run.starting import dry_run
 from gvm_checks.model_configuration import cache_configuration, configuration_here, without_adapter
 from gvm_checks.model_support import check_job_model, check_learner_knows, kernel_warnings, unless_other_image
 from gvm_checks.queue_checks import queue_warnings
-from gvm_host.model_folder import (
-    ambiguous_model,
-    check_folder,
-    check_model_files,
-    check_teacher_config,
-    is_hub_id,
-)
+from gvm_host import model_folder
 from gvm_host.starting_model import check_start, server_differences
 from gvm_host.user_code import code_folder, declare_code, relative_to
 from gvm_operator.children import model_copy
@@ -147,12 +141,12 @@ def _dry_run(job: GVMTrainingJob, request: Request, *, is_brief: bool, show: Sho
 
 def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[SpecProblem]:
     model = job.spec.model
-    if not runs_here and (error := ambiguous_model(job.spec)):
+    if not runs_here and (error := model_folder.ambiguous_model(job.spec)):
         yield error.problem
-    if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
+    if not runs_here and not model_folder.is_hub_id(model.path) and not Path(model.path).exists():
         yield cluster_only_warning("spec.model.path", model.path)
         return
-    check_folder(model.path)
+    model_folder.check_folder(model.path)
     if is_new:
         yield from _start(job, runs_here=runs_here)
     configuration = configuration_here(model)
@@ -160,8 +154,8 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[Sp
     if configuration is None:
         return
     yield from check_job_model(job.spec, configuration, runs_here=runs_here)
-    if not is_hub_id(model.path):
-        check_model_files(model.path)
+    if not model_folder.is_hub_id(model.path):
+        model_folder.check_model_files(model.path)
     yield from kernel_warnings(job.spec, configuration)
 
 
@@ -178,21 +172,21 @@ def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[SpecProblem]:
 def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[SpecProblem]:
     if (model := job.spec.teacher_model) is None:
         return
-    if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
+    if not runs_here and not model_folder.is_hub_id(model.path) and not Path(model.path).exists():
         yield cluster_only_warning(f"{TEACHER}.path", model.path)
         return
     with blaming_the_teacher():
-        check_folder(model.path)
+        model_folder.check_folder(model.path)
         for warning in check_start(model.path, is_teacher=True):
             yield warning.at(f"{TEACHER}.path")
         if (configuration := configuration_here(model)) is not None:
-            check_teacher_config(job.spec, configuration)
+            model_folder.check_teacher_config(job.spec, configuration)
             try:
                 yield from check_learner_knows(model, configuration)
             except SpecError as error:
                 yield unless_other_image(error.at(f"{TEACHER}.path"), job.spec, ["learner"], runs_here=runs_here)
-        if not is_hub_id(model.path):
-            check_model_files(model.path)
+        if not model_folder.is_hub_id(model.path):
+            model_folder.check_model_files(model.path)
 
 
 def _chat_template(template: str | None) -> Iterator[SpecProblem]:

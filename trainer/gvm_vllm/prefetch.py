@@ -19,15 +19,8 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from gvm_host.file_server import FileServer
-from gvm_vllm.shards import (
-    HttpSource,
-    Shard,
-    Spool,
-    WeightsRejectedError,
-    delete_abandoned,
-    shared_folder,
-    stop_sharing,
-)
+from gvm_vllm import shards
+from gvm_vllm.shards import HttpSource, Shard, Spool, WeightsRejectedError
 
 logger = logging.getLogger(__name__)
 
@@ -41,7 +34,7 @@ class PrefetchEndpoint:
         self._app = app
         self._prefetched: list[Path] = []
         self._relay: FileServer | None = None
-        delete_abandoned()
+        shards.delete_abandoned()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
@@ -60,7 +53,7 @@ class PrefetchEndpoint:
             return PlainTextResponse(f"malformed request: {error!r}\n", HTTPStatus.BAD_REQUEST)
         if is_first:
             # A learner that died before its update left them here.
-            stop_sharing(self._prefetched)
+            shards.stop_sharing(self._prefetched)
             self._prefetched = []
         try:
             self._prefetched += await asyncio.to_thread(_prefetch, source, shard)
@@ -81,11 +74,11 @@ class PrefetchEndpoint:
             self._relay = None
         if self._relay is None:
             try:
-                self._relay = FileServer(shared_folder(), host=host, port=port, token=token)
+                self._relay = FileServer(shards.shared_folder(), host=host, port=port, token=token)
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:  # by the learner, or another server on this machine
                     raise
-                self._relay = FileServer(shared_folder(), host=host, port=0, token=token)
+                self._relay = FileServer(shards.shared_folder(), host=host, port=0, token=token)
         return self._relay
 
 

@@ -18,22 +18,10 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from vllm.exceptions import RetryableRequestError, VLLMClientError
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
-from gvm_vllm import fingerprints_endpoint
+from gvm_vllm import fingerprints_endpoint, samples_wire
 from gvm_vllm.engine_facts import describe, num_processed
 from gvm_vllm.image_inputs import ImageInputs
-from gvm_vllm.samples_wire import (
-    MAX_BODY_BYTES,
-    BadCallError,
-    Call,
-    EndLine,
-    ErrorLine,
-    Options,
-    SampleLine,
-    pack_logprobs,
-    read_call,
-    read_options,
-    write_line,
-)
+from gvm_vllm.samples_wire import BadCallError, Call, EndLine, ErrorLine, Options, SampleLine
 from gvm_vllm.served_adapter import policy_adapter
 
 if TYPE_CHECKING:
@@ -69,8 +57,8 @@ class SamplesEndpoint:
     async def _sample(self, scope: Scope, receive: Receive, send: Send) -> None:
         state = scope["app"].state
         try:
-            options = read_options(scope["query_string"])
-            call = read_call(await _read_body(Request(scope, receive)), state.engine_client.model_config)
+            options = samples_wire.read_options(scope["query_string"])
+            call = samples_wire.read_call(await _read_body(Request(scope, receive)), state.engine_client.model_config)
             answer = _Answer(state, call, options)
         except (BadCallError, VLLMClientError) as error:
             line = " ".join(str(error).split())
@@ -108,7 +96,7 @@ class _Answer:
                 lines += (self._lines.get_nowait() for _ in range(self._lines.qsize()))
                 num_left -= len(lines) - lines.count(_ALIVE)
                 await send({"type": "http.response.body", "body": b"".join(lines), "more_body": True})
-            await send({"type": "http.response.body", "body": write_line(EndLine(len(self._call.rows)))})
+            await send({"type": "http.response.body", "body": samples_wire.write_line(EndLine(len(self._call.rows)))})
         except asyncio.QueueShutDown:  # the client has disconnected
             return
         finally:
@@ -136,7 +124,7 @@ class _Answer:
             line = await self._generate_after_pauses(row)
         except Exception as error:  # noqa: BLE001  # the client must learn of every failure
             line = ErrorLine(row, f"{type(error).__name__}: {error}")
-        self._lines.put_nowait(write_line(line))
+        self._lines.put_nowait(samples_wire.write_line(line))
 
     async def _generate_after_pauses(self, row: int) -> SampleLine | ErrorLine:
         """Hold a row while the engine is paused for a weight sync. vLLM 0.32 does that; later releases reject it."""
@@ -179,7 +167,9 @@ def _line(row: int, output: CompletionOutput) -> SampleLine | ErrorLine:
         return ErrorLine(row, f"{len(logprobs)} logprobs for {len(output.token_ids)} tokens")
     spans = output.weight_versions or []
     versions, switches = [span.version for span in spans], [span.start for span in spans[1:]]
-    return SampleLine(row, output.token_ids, pack_logprobs(logprobs), output.finish_reason, versions, switches)
+    return SampleLine(
+        row, output.token_ids, samples_wire.pack_logprobs(logprobs), output.finish_reason, versions, switches
+    )
 
 
 def _sampling_params(call: Call, row: int) -> SamplingParams:
@@ -207,6 +197,8 @@ async def _read_body(request: Request) -> bytes:
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
-        if len(body) > MAX_BODY_BYTES:
-            raise BadCallError(f"the call is longer than {MAX_BODY_BYTES} bytes: ask for fewer rows at a time")
+        if len(body) > samples_wire.MAX_BODY_BYTES:
+            raise BadCallError(
+                f"the call is longer than {samples_wire.MAX_BODY_BYTES} bytes: ask for fewer rows at a time"
+            )
     return bytes(body)

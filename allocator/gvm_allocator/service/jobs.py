@@ -17,21 +17,10 @@ from gvm_allocator.service.ledger import Kind, Ledger
 from gvm_allocator.service.snapshots import restore_snapshot, take_snapshot
 from gvm_allocator.service.state import JobState
 from gvm_allocator.service.store import Store
+from gvm_api import wire
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.spec.running import SILENCE_SECONDS
-from gvm_api.wire import (
-    LedgerTotals,
-    Mutation,
-    ObserveRequest,
-    ObserveResponse,
-    Plan,
-    PlanRequest,
-    PromptPosterior,
-    Rules,
-    RulesRequest,
-    Snapshot,
-)
 
 
 class _Moment(NamedTuple):
@@ -87,19 +76,19 @@ class Jobs:
                 ledger.follow(state.allocation, allocation)
             self.store.save_allocation(name, allocation, ledger.totals, family)
 
-    def observe(self, name: str, request: ObserveRequest) -> ObserveResponse:
+    def observe(self, name: str, request: wire.ObserveRequest) -> wire.ObserveResponse:
         """Record results, once."""
         with self._mutation(name) as state:
             if (first := state.ledger.recall("observation", request)) is not None:
-                return ObserveResponse.model_validate_json(first).model_copy(update={"is_repeat": True})
+                return wire.ObserveResponse.model_validate_json(first).model_copy(update={"is_repeat": True})
             state.posterior.observe(request, state.allocation)
             state.ledger.count(request)
-            response = ObserveResponse(is_repeat=False, num_samples=state.ledger.totals.num_samples)
+            response = wire.ObserveResponse(is_repeat=False, num_samples=state.ledger.totals.num_samples)
             changed = list(dict.fromkeys(outcome.id for outcome in request.outcomes))
             self._record(name, state, "observation", request, response.model_dump_json(), changed)
             return response
 
-    def plan(self, name: str, request: PlanRequest) -> tuple[Plan, bool]:
+    def plan(self, name: str, request: wire.PlanRequest) -> tuple[wire.Plan, bool]:
         """The plan, and whether it had already been made.
 
         Raises:
@@ -107,12 +96,12 @@ class Jobs:
         """
         with self._mutation(name) as state:
             if (first := state.ledger.recall("plan", request)) is not None:
-                return Plan.model_validate_json(first), True
+                return wire.Plan.model_validate_json(first), True
             plan = make_plan(state.allocation, state.posterior, request)
             self._record(name, state, "plan", request, plan.model_dump_json(), [])
             return plan, False
 
-    def rules(self, name: str, request: RulesRequest) -> tuple[Rules, bool]:
+    def rules(self, name: str, request: wire.RulesRequest) -> tuple[wire.Rules, bool]:
         """The rules, and whether they had already been made.
 
         Raises:
@@ -120,13 +109,13 @@ class Jobs:
         """
         with self._mutation(name) as state:
             if (first := state.ledger.recall("rules", request)) is not None:
-                return Rules.model_validate_json(first), True
+                return wire.Rules.model_validate_json(first), True
             rules = make_rules(state.allocation, state.posterior, state.ledger.totals, _with_family(request, state))
             state.ledger.grant(request.budget, rules)
             self._record(name, state, "rules", request, rules.model_dump_json(), [])
             return rules, False
 
-    def read_plan(self, name: str, iteration: int, block: int) -> Plan:
+    def read_plan(self, name: str, iteration: int, block: int) -> wire.Plan:
         """The newest plan of a prompt batch.
 
         Raises:
@@ -136,26 +125,26 @@ class Jobs:
             answer = self._state(name).ledger.newest_plan(iteration, block)
         if answer is None:
             raise NotFoundError(f"job {name!r} keeps no plan for iteration {iteration}, block {block}; plan it first")
-        return Plan.model_validate_json(answer)
+        return wire.Plan.model_validate_json(answer)
 
-    def posterior(self, name: str, ids: list[str] | None, limit: int) -> list[PromptPosterior]:
+    def posterior(self, name: str, ids: list[str] | None, limit: int) -> list[wire.PromptPosterior]:
         """Estimates for the given prompts, or for the first `limit` ones."""
         with self._lock:
             state = self._state(name)
             chosen = state.posterior.ids if ids is None else ids
             return state.posterior.describe(chosen[:limit], state.allocation)
 
-    def totals(self, name: str) -> LedgerTotals:
+    def totals(self, name: str) -> wire.LedgerTotals:
         """Totals in which every sample counts once."""
         with self._lock:
             return self._state(name).ledger.totals
 
-    def snapshot(self, name: str) -> Snapshot:
+    def snapshot(self, name: str) -> wire.Snapshot:
         """The job's complete state."""
         with self._lock:
             return take_snapshot(self._state(name))
 
-    def restore(self, name: str, snapshot: Snapshot) -> None:
+    def restore(self, name: str, snapshot: wire.Snapshot) -> None:
         """Replace the job's state by a snapshot. Changes made since the snapshot may then be repeated.
 
         Raises:
@@ -173,7 +162,7 @@ class Jobs:
             self._reported.pop(name, None)
             self.store.delete(name)
 
-    def known(self, name: str, ids: Sequence[str]) -> list[PromptPosterior]:
+    def known(self, name: str, ids: Sequence[str]) -> list[wire.PromptPosterior]:
         """Estimates for those prompts that have been visited."""
         with self._lock:
             state = self._state(name)
@@ -202,7 +191,7 @@ class Jobs:
         return None if reported is None else time.monotonic() - reported.monotonic
 
     def _record(
-        self, name: str, state: JobState, kind: Kind, request: Mutation, answer: str, changed: list[str]
+        self, name: str, state: JobState, kind: Kind, request: wire.Mutation, answer: str, changed: list[str]
     ) -> None:
         entry = state.ledger.record(kind, request, answer)
         self.store.save_mutation(name, state, entry, changed)
@@ -224,7 +213,7 @@ class Jobs:
                 raise
 
 
-def _with_family(request: RulesRequest, state: JobState) -> RulesRequest:
+def _with_family(request: wire.RulesRequest, state: JobState) -> wire.RulesRequest:
     """The request with the registered family, unless it names one."""
     if state.family is None or "family" in request.model_fields_set:
         return request

@@ -5,14 +5,8 @@ from collections.abc import Sequence
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.wording import counted, percent
-from gvm_cli.records.figures import (
-    Table,
-    duration,
-    share,
-    total,
-    total_samples,
-    total_tokens,
-)
+from gvm_cli.records import figures
+from gvm_cli.records.figures import Table
 from gvm_cli.records.run import Read, Run, or_nan
 from gvm_runs.figures.spending import PARTS, cost_shares, spending
 
@@ -31,10 +25,10 @@ def cost_table(run: Run) -> Table:
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
         ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
-        ("samples", f"{total_samples(last):,}", "without evaluations"),
-        ("tokens generated", f"{total_tokens(last):,}", "likewise"),
+        ("samples", f"{figures.total_samples(last):,}", "without evaluations"),
+        ("tokens generated", f"{figures.total_tokens(last):,}", "likewise"),
         *_priced_cost(last),
-        ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
+        ("wall time", figures.duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
     ]
 
@@ -42,21 +36,21 @@ def cost_table(run: Run) -> Table:
 def _priced_cost(line: IterationRecord) -> Table:
     if (spent := spending(line)) is None:
         return []
-    shares = ", ".join(f"{percent(share)} {PARTS[part]}" for part, share in cost_shares(spent).items())
+    shares = ", ".join(f"{percent(fraction)} {PARTS[part]}" for part, fraction in cost_shares(spent).items())
     return [("cost in generated tokens", f"{spent.total:,.0f}", shares)]
 
 
 def problem_table(run: Run) -> Table:
     """Rows (name, count, remark) of failures, including zeros."""
     lines, last = run.trained, run.lines[-1]
-    num_samples = total_samples(last)
+    num_samples = figures.total_samples(last)
     rows: Table = [
         (
             "verifier timeouts",
-            share(total(lines, lambda line: line.num_timeouts), num_samples),
+            figures.share(figures.total(lines, lambda line: line.num_timeouts), num_samples),
             "samples that could not be judged, and so have no reward to train on",
         ),
-        ("verifier errors", share(total(lines, lambda line: line.num_errors), num_samples), "likewise"),
+        ("verifier errors", figures.share(figures.total(lines, lambda line: line.num_errors), num_samples), "likewise"),
     ]
     worst: dict[str, float] = {}
     for line in run.lines:
@@ -68,13 +62,20 @@ def problem_table(run: Run) -> Table:
     for target, read in _RETRIES.items():
         is_recorded = lines and all(read(line) is not None for line in lines)  # or the sum would be too small
         rows.append(
-            (f"requests repeated, {target}", f"{total(lines, read):,.0f}" if is_recorded else "not recorded", "")
+            (
+                f"requests repeated, {target}",
+                f"{figures.total(lines, read):,.0f}" if is_recorded else "not recorded",
+                "",
+            )
         )
     dropped = max((line.num_prompts_dropped or 0 for line in lines), default=0)
     limit = run.job.spec.dataset.max_prompt_tokens
     rows.append(("prompts dropped", f"{dropped:,.0f}", f"longer than dataset.maxPromptTokens of {limit:,}"))
     if any(line.num_tool_errors is not None for line in lines):
-        calls = share(total(lines, lambda line: line.num_tool_errors), total(lines, lambda line: line.num_tool_calls))
+        calls = figures.share(
+            figures.total(lines, lambda line: line.num_tool_errors),
+            figures.total(lines, lambda line: line.num_tool_calls),
+        )
         messages = (line.tool_error_message for line in reversed(lines) if line.tool_error_message)
         rows.append(("tool calls that raised", calls, next(messages, "")))
     if last.mirror is not None:

@@ -4,18 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from gvm_api.migrations.new_jobs import refusals
 from gvm_api.status import TERMINAL
-from gvm_cli.drawing.html import (
-    cards,
-    collapsible,
-    contents,
-    page,
-    paragraph,
-    plots,
-    preformatted,
-    section,
-    table,
-    tiles,
-)
+from gvm_cli.drawing import html
 from gvm_cli.drawing.plots import Plot
 from gvm_cli.records.run import Run
 from gvm_cli.records.sample_query import Row
@@ -41,27 +30,33 @@ def render(
         "Learning": _learning_section(run, drawn, compared),
         "Before and after": _before_and_after(compared, arguments),
         "Samples": _samples(samples, arguments),
-        "Rewards, sources and tools": [table(summary.source_table(run), kind="numbers"), plots(drawn["task"])],
-        "Training health": [plots(drawn["health"], size="small")],
-        "Cost": [
-            table(cost.cost_table(run), has_header=False),
-            paragraph(prices.comparison(run)),
-            paragraph(balance.advice(run)),
-            plots([*drawn["cost"], *drawn["time"], *drawn["stages"]]),
+        "Rewards, sources and tools": [
+            html.table(summary.source_table(run), kind="numbers"),
+            html.plots(drawn["task"]),
         ],
-        "Failures": [table(cost.problem_table(run), has_header=False)],
-        "Allocation": [collapsible("Which prompts were sampled", plots(drawn["allocation"]))],
+        "Training health": [html.plots(drawn["health"], size="small")],
+        "Cost": [
+            html.table(cost.cost_table(run), has_header=False),
+            html.paragraph(prices.comparison(run)),
+            html.paragraph(balance.advice(run)),
+            html.plots([*drawn["cost"], *drawn["time"], *drawn["stages"]]),
+        ],
+        "Failures": [html.table(cost.problem_table(run), has_header=False)],
+        "Allocation": [html.collapsible("Which prompts were sampled", html.plots(drawn["allocation"]))],
         "How to reproduce": _reproduction(run),
     }
-    shown = {heading: section(heading, *parts) for heading, parts in sections.items()}
-    return page(
+    shown = {heading: html.section(heading, *parts) for heading, parts in sections.items()}
+    return html.page(
         f"{run.job.metadata.name}: training report",
-        paragraph(_facts(run), kind="muted"),
-        paragraph(summary.headline(run, compared), kind="lead"),
-        *(paragraph(f"⚠ {each.for_run(arguments).text}", kind="remark") for each in findings(run.job.spec, run.lines)),
-        *(paragraph(remark, kind="remark") for remark in _remarks(run)),
-        tiles(summary.tiles(run, compared)),
-        contents(heading for heading, text in shown.items() if text),
+        html.paragraph(_facts(run), kind="muted"),
+        html.paragraph(summary.headline(run, compared), kind="lead"),
+        *(
+            html.paragraph(f"⚠ {each.for_run(arguments).text}", kind="remark")
+            for each in findings(run.job.spec, run.lines)
+        ),
+        *(html.paragraph(remark, kind="remark") for remark in _remarks(run)),
+        html.tiles(summary.tiles(run, compared)),
+        html.contents(heading for heading, text in shown.items() if text),
         *shown.values(),
     )
 
@@ -115,16 +110,16 @@ def _learning_section(run: Run, drawn: Plots, compared: summary.Compared) -> lis
     if unchanged_message(run.lines):
         note += " The model is unchanged, so differences between evaluations are chance."
     return [
-        table(summary.accuracy_table(run, compared), kind="numbers"),
-        paragraph(note if run.evaluation_sets else "", kind="note"),
-        plots(drawn["convergence"], size="small"),
+        html.table(summary.accuracy_table(run, compared), kind="numbers"),
+        html.paragraph(note if run.evaluation_sets else "", kind="note"),
+        html.plots(drawn["convergence"], size="small"),
     ]
 
 
 def _before_and_after(compared: summary.Compared, arguments: str) -> list[str]:
     shown = [card for name, comparison in compared.items() for card in before_and_after_cards(name, comparison)]
     about = f"Held-out prompts, chosen regardless of their results. To see all: gvm samples {arguments} --eval"
-    return [paragraph(about, kind="muted"), cards(shown)] if shown else []
+    return [html.paragraph(about, kind="muted"), html.cards(shown)] if shown else []
 
 
 def _samples(samples: Sequence[Row], arguments: str) -> list[str]:
@@ -132,7 +127,7 @@ def _samples(samples: Sequence[Row], arguments: str) -> list[str]:
         return []
     command = f"gvm samples {arguments}"
     about = f"Some training samples of iteration {samples[0]['iteration']}, grouped by result. To see all: {command}"
-    return [paragraph(about, kind="muted"), cards([sample_card(row) for row in pick_varied_samples(samples)])]
+    return [html.paragraph(about, kind="muted"), html.cards([sample_card(row) for row in pick_varied_samples(samples)])]
 
 
 def _reproduction(run: Run) -> list[str]:
@@ -146,8 +141,8 @@ def _reproduction(run: Run) -> list[str]:
     if run.switches:
         about += " These are the run's last settings. It began with others, so this job alone does not repeat it."
     return [
-        paragraph(about),
-        preformatted("gvm run job.yaml --new"),
-        preformatted(job_yaml(run.job, with_defaults=False)),
-        collapsible("The same job with all defaults", preformatted(job_yaml(run.job, with_defaults=True))),
+        html.paragraph(about),
+        html.preformatted("gvm run job.yaml --new"),
+        html.preformatted(job_yaml(run.job, with_defaults=False)),
+        html.collapsible("The same job with all defaults", html.preformatted(job_yaml(run.job, with_defaults=True))),
     ]

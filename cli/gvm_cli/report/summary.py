@@ -6,12 +6,7 @@ from types import MappingProxyType
 
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_api.wording import counted, percent
-from gvm_cli.records.figures import (
-    FORMATS,
-    Table,
-    duration,
-    total_samples,
-)
+from gvm_cli.records import figures
 from gvm_cli.records.run import Run, or_nan
 from gvm_runs.display.before_and_after import BeforeAndAfter
 from gvm_runs.display.summary import or_dash
@@ -46,7 +41,7 @@ def _achievement(run: Run, compared: Compared) -> str:
         return f"{cost}. No score was measured; add spec.evaluation.datasets to the job."
     name = run.evaluation_sets[0]
     metric = run.metric
-    scored, form = run.curve(name, metric), FORMATS[metric]
+    scored, form = run.curve(name, metric), figures.FORMATS[metric]
     (start, _, first), (line, _, last) = scored[0], scored[-1]
     if len(scored) == 1:
         return f"{form.name.capitalize()} on {name}: {form.value(first)}, measured once. {cost}."
@@ -65,8 +60,8 @@ def _achievement(run: Run, compared: Compared) -> str:
 def _cost(line: IterationRecord) -> str:
     """Cost of the run up to and including this record."""
     seconds = or_nan(line.elapsed_seconds)
-    text = f"{counted(line.iteration, 'iteration')}, {counted(total_samples(line), 'sample')}"
-    return text if math.isnan(seconds) else f"{text} and {duration(seconds)}"
+    text = f"{counted(line.iteration, 'iteration')}, {counted(figures.total_samples(line), 'sample')}"
+    return text if math.isnan(seconds) else f"{text} and {figures.duration(seconds)}"
 
 
 def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
@@ -74,7 +69,7 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
     shown: list[tuple[str, str, str]] = []
     for name, metric in _measured_metrics(run, run.evaluation_sets[:2]):
         scored = run.curve(name, metric)
-        before, *later = (FORMATS[metric].value(value) for _, _, value in scored)
+        before, *later = (figures.FORMATS[metric].value(value) for _, _, value in scored)
         remark = _change(compared.get(name), metric) if later else "measured once"
         shown.append((f"{scored[-1][1].label(metric)}, {name}", " → ".join([before, *later[-1:]]), remark))
     rewarded = with_current_reward([line for line in since_code_change(run.lines) if line.iteration > 0])
@@ -90,7 +85,7 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
             shown.append((name, " → ".join(format(value, form) for value in [values[0], *values[1:][-1:]]), remark))
     done = f"{len(run.trained):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}"
     done = done if run.job.spec.algorithm.max_iterations else "SFT alone"
-    return [*shown, ("wall time", duration(or_nan(run.lines[-1].elapsed_seconds)), done)]
+    return [*shown, ("wall time", figures.duration(or_nan(run.lines[-1].elapsed_seconds)), done)]
 
 
 def _measured_metrics(run: Run, names: Sequence[str]) -> list[tuple[str, Metric]]:
@@ -99,11 +94,11 @@ def _measured_metrics(run: Run, names: Sequence[str]) -> list[tuple[str, Metric]
     return [(name, metric) for name in names for metric in metrics if run.curve(name, metric)]
 
 
-def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
+def accuracy_table(run: Run, compared: Compared = NONE) -> figures.Table:
     """Header and a row for each evaluation set and metric: before, after, best."""
     start = min((line.iteration for line in run.evaluated), default=0)
     begin = f"after iteration {start:,}" if start else "after SFT" if run.lines[0].sft else "before"
-    table: Table = [("set", begin, "after", "change", "best", "at iteration", "prompts", "samples each")]
+    table: figures.Table = [("set", begin, "after", "change", "best", "at iteration", "prompts", "samples each")]
     for name, metric in _measured_metrics(run, run.evaluation_sets):
         scored, change = run.curve(name, metric), _change(compared.get(name), metric, with_verdict=False)
         (since, first, _), (_, last, _) = scored[0], scored[-1]
@@ -114,7 +109,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
                 f"{name}, {last.label(metric)}" if run.is_graded else name,
                 _result(first, metric) + ("" if since.iteration == start else f" after iteration {since.iteration:,}"),
                 *((_result(last, metric), change) if len(scored) > 1 else ("–", "–")),
-                FORMATS[metric].value(best),
+                figures.FORMATS[metric].value(best),
                 f"{best_line.iteration:,}",
                 or_dash(last.num_prompts, ",.0f"),
                 or_dash(samples_each, ",.0f"),
@@ -127,7 +122,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
     return table
 
 
-def source_table(run: Run) -> Table:
+def source_table(run: Run) -> figures.Table:
     """Header and a row for each of `dataset.sources`: its shares of the whole run."""
     rows = [(name, *map(percent, shares)) for name, shares in source_shares(run.trained).items()]
     return [("source", "of the prompts", "of the samples"), *rows]
@@ -137,7 +132,7 @@ def _change(compared: BeforeAndAfter | None, metric: Metric, *, with_verdict: bo
     """For example: +30.0 points (+18.0 to +41.0), an improvement, measured on 100 prompts."""
     if compared is None or (change := compared.change if metric == "accuracy" else compared.reward_change) is None:
         return ""
-    form, estimate = FORMATS[metric], change.difference
+    form, estimate = figures.FORMATS[metric], change.difference
     text = f"{form.difference(estimate.value)} ({form.interval(estimate.low, estimate.high, '+')})"
     return f"{text}, {change.verdict}" if with_verdict else text
 
@@ -145,5 +140,5 @@ def _change(compared: BeforeAndAfter | None, metric: Metric, *, with_verdict: bo
 def _result(score: EvaluationScore, metric: Metric) -> str:
     if (value := score.value(metric)) is None:
         return "–"
-    form, estimate = FORMATS[metric], score_estimate(score, metric)
+    form, estimate = figures.FORMATS[metric], score_estimate(score, metric)
     return form.value(value) + (f" ({form.interval(estimate.low, estimate.high)})" if estimate else "")

@@ -10,18 +10,9 @@ import typer
 from rich.console import Console
 
 from gvm_api.wording import counted
+from gvm_cli.records import sample_query
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
-from gvm_cli.records.sample_query import (
-    ALL_COLUMNS,
-    COLUMNS,
-    OPTIONAL_COLUMNS,
-    Outcome,
-    Query,
-    SortKey,
-    Stage,
-    choose,
-    sample_files,
-)
+from gvm_cli.records.sample_query import Outcome, Query, SortKey, Stage
 from gvm_cli.records.samples import count, find
 from gvm_cli.samples.evaluations import by_prompt, evaluation_files
 from gvm_cli.samples.view import evaluations_text, sample_json, sample_text
@@ -136,7 +127,7 @@ def samples(
             _print_evaluations(location, iteration, query, only_changed=changed, as_json=as_json)
             return
         location.list_samples()
-        files = list(choose(sample_files(location.directory), iteration).values())
+        files = list(sample_query.choose(sample_query.sample_files(location.directory), iteration).values())
         location.fetch(files)
         _print(files, query, "" if iteration == "all" else ", or add --iteration all", as_json=as_json)
 
@@ -171,7 +162,7 @@ def _has_colours(console: Console) -> bool:
 
 
 def _columns(*, as_json: bool) -> tuple[str, ...]:
-    return (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)
+    return (*(sample_query.ALL_COLUMNS if as_json else sample_query.COLUMNS), *sample_query.OPTIONAL_COLUMNS)
 
 
 def _print(files: Sequence[Path], query: Query, wider: str, *, as_json: bool) -> None:

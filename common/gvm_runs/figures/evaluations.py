@@ -9,15 +9,8 @@ from pydantic import BaseModel, ValidationError
 
 from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
 from gvm_runs.directory import RunDirectory
+from gvm_runs.figures import intervals
 from gvm_runs.figures.constant_answer import verdict_on
-from gvm_runs.figures.intervals import (
-    Estimate,
-    accuracy_estimate,
-    paired_difference,
-    reward_difference,
-    reward_estimate,
-    unpaired_difference,
-)
 
 _MOST_UNJUDGED = 0.1
 """Unjudged responses lower a score, but this share cannot lower it by as much as a good model may lose."""
@@ -35,16 +28,16 @@ class SetResults(BaseModel):
     preview: list[dict[str, Any]] = []
     """One response to each of a few prompts, the same in every evaluation, as in latest_samples.json."""
 
-    def reward_estimate(self) -> Estimate | None:
+    def reward_estimate(self) -> intervals.Estimate | None:
         """The mean reward with its interval. If rewards are 0 or 1, it is that of the accuracy."""
-        estimate = accuracy_estimate if self.rewards == self.accuracies else reward_estimate
+        estimate = intervals.accuracy_estimate if self.rewards == self.accuracies else intervals.reward_estimate
         return estimate(list(self.rewards.values())) if self.rewards else None
 
-    def minus(self, before: SetResults, metric: Metric, *, best_of: int = 1) -> Estimate | None:
+    def minus(self, before: SetResults, metric: Metric, *, best_of: int = 1) -> intervals.Estimate | None:
         """The difference from other results on the same prompts. See `paired_difference`."""
         if metric == "accuracy" or all(results.rewards == results.accuracies for results in (before, self)):
-            return paired_difference(before.accuracies, self.accuracies, best_of=best_of)
-        return reward_difference(before.rewards, self.rewards, best_of=best_of)
+            return intervals.paired_difference(before.accuracies, self.accuracies, best_of=best_of)
+        return intervals.reward_difference(before.rewards, self.rewards, best_of=best_of)
 
 
 class EvaluationResults(BaseModel):
@@ -139,7 +132,7 @@ class Change:
 
     since: int
     iteration: int
-    difference: Estimate
+    difference: intervals.Estimate
     best_of: int
     """Number of evaluations among which this one was chosen for its result; 1 if it was not."""
     verdict: str
@@ -195,7 +188,9 @@ def change(
     if difference is None:
         if metric == "reward" or not (num_prompts := score.num_prompts):
             return None
-        difference = unpaired_difference(values[since], values[iteration], num_prompts=num_prompts, best_of=best_of)
+        difference = intervals.unpaired_difference(
+            values[since], values[iteration], num_prompts=num_prompts, best_of=best_of
+        )
     return Change(
         since=since,
         iteration=iteration,

@@ -19,18 +19,11 @@ from gvm_runs.figures.cadence import USUAL_INTERVAL
 from gvm_runs.figures.evaluations import scores_of, without_inconclusive
 from gvm_runs.figures.sft import score_before_sft
 from gvm_runs.migrations import last_good_checkpoint
+from gvm_runs.verdicts import score_fall
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.no_update import has_had_its_time, has_solved_everything, why_not_updated
 from gvm_runs.verdicts.relevant import relevant_records
 from gvm_runs.verdicts.reward_fall import TrainingCurve, training_curves
-from gvm_runs.verdicts.score_fall import (
-    ScoreTrend,
-    first_set,
-    is_clearly_worse,
-    is_stuck_below,
-    score_trends,
-    shows_model_fine,
-)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -178,7 +171,7 @@ class GoodModels:
 
     def shortfall(self, iteration: int) -> str:
         """The evidence that a model is clearly worse than the start, by its newest score. Empty if it is not."""
-        metric, name = self._spec.evaluation.metric, first_set(self._evaluated)
+        metric, name = self._spec.evaluation.metric, score_fall.first_set(self._evaluated)
         if 0 not in self._scores:
             return ""
         at = max(at for at in self._scores if at <= iteration)
@@ -186,7 +179,7 @@ class GoodModels:
         for start in filter(None, (self._scores[0], score_before_sft(self._evaluated, name))):
             # A few prompts cannot show that alone, but they can together with the training samples.
             has_lost_all = at > 0 and score.accuracy == 0 < (start.accuracy or 0) and self._solves_nothing(at)
-            if has_lost_all or is_clearly_worse(score, start, metric):
+            if has_lost_all or score_fall.is_clearly_worse(score, start, metric):
                 when = f"iteration {at:,}" if at else "SFT"
                 return (
                     f"training has made the model worse: its {score.label(metric)} on {name} fell from "
@@ -248,12 +241,12 @@ class GoodModels:
         return training_curves(self._spec, self._lines)
 
     @cached_property
-    def _trends(self) -> list[ScoreTrend]:
-        return score_trends(self._spec, self._lines)
+    def _trends(self) -> list[score_fall.ScoreTrend]:
+        return score_fall.score_trends(self._spec, self._lines)
 
     @cached_property
     def _scores(self) -> dict[int, EvaluationScore]:
-        return scores_of(self._evaluated, first_set(self._evaluated))
+        return scores_of(self._evaluated, score_fall.first_set(self._evaluated))
 
     @property
     def _last_good_by_scores(self) -> int:
@@ -263,7 +256,7 @@ class GoodModels:
     def _is_fall_unrefuted(self) -> bool:
         """Whether a fall in training has been evaluated, and no score shows the model to be fine."""
         return any(
-            not any(shows_model_fine(curve, self._lines, trend.metric) for trend in self._trends)
+            not any(score_fall.shows_model_fine(curve, self._lines, trend.metric) for trend in self._trends)
             for curve in self._curves
             if curve.evaluated_in_fall
         )
@@ -277,14 +270,14 @@ class GoodModels:
         """
         if not (self._curves and self._scores and self._spec.dataset.shuffle):
             return False
-        curve, scores = self._curves[0], scores_of(self._lines, first_set(self._lines))
+        curve, scores = self._curves[0], scores_of(self._lines, score_fall.first_set(self._lines))
         if not scores or max(scores) <= curve.last_good:
             return False
         peak = range(curve.first_good, max(curve.first_good, curve.last_good) + 1)
         has_score_of_peak = any(iteration in peak for iteration in self._scores)
-        return not has_score_of_peak and is_stuck_below(list(scores.values()), curve.middle)
+        return not has_score_of_peak and score_fall.is_stuck_below(list(scores.values()), curve.middle)
 
-    def _last_good_by_both(self, fallen: Sequence[ScoreTrend], by_training: int) -> int:
+    def _last_good_by_both(self, fallen: Sequence[score_fall.ScoreTrend], by_training: int) -> int:
         """The last good iteration. The training curve only adds those between a good evaluation and the next.
 
         With a good score at iteration 10 and a bad one at 15, a training reward that held until 13 makes it 13. One

@@ -11,7 +11,7 @@ from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import conditions, nodes, server_release
+from gvm_operator.decision import conditions, nodes, reasons, server_release
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -27,20 +27,7 @@ from gvm_operator.decision.observed import (
     volume_name,
     was_rejected,
 )
-from gvm_operator.decision.reasons import (
-    FATAL,
-    NODE_NOT_READY,
-    REMOVED,
-    SERVERS_CRASHING,
-    SILENT,
-    Trouble,
-    failure,
-    fatal_trouble,
-    removal,
-    termination_message,
-    trouble,
-    unreachable_node_trouble,
-)
+from gvm_operator.decision.reasons import FATAL, NODE_NOT_READY, REMOVED, SERVERS_CRASHING, SILENT, Trouble
 
 _DELETED, _VANISHED = "Deleted", "Vanished"
 DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED, SERVERS_CRASHING)
@@ -63,7 +50,7 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
     servers_lost_nodes = nodes.lacks_nodes_in_queue(observed) and _lacked_servers(observed, cause, staying)
     is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt) or servers_lost_nodes
     # A node is only declared lost after its peers have failed. Other causes get vaguer once pods are gone.
-    is_better = cause.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None
+    is_better = cause.reason in (REMOVED, NODE_NOT_READY, *FATAL) or reasons.failure(staying) is not None
     is_settled = recorded and (recorded.disruption or recorded.reason == SILENT) and cause.reason not in FATAL
     if recorded is not None and (is_settled or not is_better):
         return recorded
@@ -86,12 +73,12 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
     pods, staying = observed.learners_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
     condition = job_failure(observed, attempt)
     if condition is None and not any((end_of(pod, names.LEARNER) or {}).get("exitCode") for pod in staying):
-        return removal(pods) or unreachable_node_trouble(pods)
-    lost = unreachable_node_trouble([*pods, *nodes.lost_pods(observed, names.ALLOCATOR)])
+        return reasons.removal(pods) or reasons.unreachable_node_trouble(pods)
+    lost = reasons.unreachable_node_trouble([*pods, *nodes.lost_pods(observed, names.ALLOCATOR)])
     # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
-    if cause := fatal_trouble(pods) or removal(pods) or lost:
+    if cause := reasons.fatal_trouble(pods) or reasons.removal(pods) or lost:
         return cause
-    if cause := failure(staying):
+    if cause := reasons.failure(staying):
         return replace(cause, node="") if _lacked_servers(observed, cause, staying) else cause
     assert condition is not None
     if condition.get("reason") == "BackoffLimitExceeded" and not staying:  # pods that fail by themselves remain
@@ -100,7 +87,7 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
         message = "the learner failed, and the other containers of its pods were stopped"
     else:
         message = condition.get("message") or "the learner's Job failed"
-    return failure(pods) or Trouble(reason="Failed", message=message)
+    return reasons.failure(pods) or Trouble(reason="Failed", message=message)
 
 
 def _lacked_servers(observed: Observed, failed: Trouble, learners: list[Manifest]) -> bool:
@@ -110,8 +97,8 @@ def _lacked_servers(observed: Observed, failed: Trouble, learners: list[Manifest
         return False
     if failed.node in nodes.nodes_of_crashing_servers(observed):
         return False
-    are_down = not any(map(is_ready, servers)) and trouble(servers) is not None
-    gave_up = termination_message(learners, env.SERVER_ERROR)
+    are_down = not any(map(is_ready, servers)) and reasons.trouble(servers) is not None
+    gave_up = reasons.termination_message(learners, env.SERVER_ERROR)
     return are_down or (bool(gave_up) and not all(map(is_ready, servers)))
 
 
@@ -180,7 +167,9 @@ def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
         return observed
     learners = filter(is_active, observed.pods_of(names.LEARNER, attempt=attempt))
     faulty = ({*map(node_of, learners)} & {*nodes.nodes_of_crashing_servers(observed)}) - {*status.failed_nodes}
-    crash = trouble([pod for pod in observed.pods_of(names.ROLLOUT) if node_of(pod) in faulty and is_active(pod)])
+    crash = reasons.trouble(
+        [pod for pod in observed.pods_of(names.ROLLOUT) if node_of(pod) in faulty and is_active(pod)]
+    )
     if crash is None or failure_of(observed, attempt) is not None:
         return observed
     return _with_failure(observed, replace(crash, reason=SERVERS_CRASHING, node=min(faulty)), is_disruption=True)

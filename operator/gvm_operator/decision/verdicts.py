@@ -11,7 +11,7 @@ from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import conditions, nodes, reports
+from gvm_operator.decision import conditions, nodes, reasons, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.conditions import ConditionState, met, troubled, unmet
 from gvm_operator.decision.failures import failure_of, silence
@@ -28,15 +28,6 @@ from gvm_operator.decision.observed import (
     phase_of,
     runs,
     stamp,
-)
-from gvm_operator.decision.reasons import (
-    RESTARTS,
-    SILENT,
-    creation_trouble,
-    on_nodes,
-    removal,
-    trouble,
-    unreachable_node_trouble,
 )
 
 FINISHED = "Finished"
@@ -67,21 +58,21 @@ def ready_verdict(observed: Observed, job: GVMTrainingJob, condition: str, count
         return met(condition, "Ready", message)
     pods = _unready_pods(observed, role)
     lost = nodes.lost_pods(observed, role) if role == names.ALLOCATOR else []  # it is not replaced yet
-    if problem := unreachable_node_trouble(lost):
+    if problem := reasons.unreachable_node_trouble(lost):
         return troubled(condition, problem.reason, problem.message)
-    uncreated = creation_trouble(observed.of_role("Deployment", role))
+    uncreated = reasons.creation_trouble(observed.of_role("Deployment", role))
     follows_learner = role in followers(job, observed.access_modes)
     if follows_learner and not uncreated and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
         return unmet(condition, "Starting", message)
-    if problem := trouble(pods, observed.now) or uncreated:
+    if problem := reasons.trouble(pods, observed.now) or uncreated:
         return troubled(condition, problem.reason, problem.message)
     return unmet(condition, "Starting", message + _starting_nodes_text(pods))
 
 
 def _starting_nodes_text(pods: Sequence[Manifest]) -> str:
     """Names the nodes of pods that have not started, because nothing else may show that such a node is dead."""
-    where = on_nodes([pod for pod in pods if phase_of(pod) == "Pending"])
+    where = reasons.on_nodes([pod for pod in pods if phase_of(pod) == "Pending"])
     return f", starting{where}" if where else ""
 
 
@@ -103,7 +94,7 @@ def unreachable_verdict(observed: Observed, learner: Gang) -> ConditionState | N
     """What the learner is waiting for, if it reports this and Kubernetes shows no problem with the servers' pods."""
     progress = observed.report_of(learner.attempt)
     pods = _unready_pods(observed, names.ROLLOUT)
-    if progress is None or progress.waiting is None or learner.state != "run" or trouble(pods, observed.now):
+    if progress is None or progress.waiting is None or learner.state != "run" or reasons.trouble(pods, observed.now):
         return None
     waiting = progress.waiting
     # Without the duration, which would change the message, and write the status, every time.
@@ -140,12 +131,12 @@ def learner_verdict(
             "if it hangs, delete its Job, and it restarts" if seconds is None else f"after {seconds} s it restarts"
         )
         message = f"{silent[1].message}; {restart} from its checkpoint"
-        return ConditionState(type=kind, status=True, reason=SILENT, message=message, is_trouble=True)
+        return ConditionState(type=kind, status=True, reason=reasons.SILENT, message=message, is_trouble=True)
     if may_run and progress is not None and progress.phase == "Running" and num_running == counts.desired:
         return _running_verdict(progress, observed.progress_error)  # even if a container that the user added has ended
-    if problem := removal(observed.learners_of(learner.attempt)):  # its Job is about to fail
-        return troubled(kind, problem.reason, f"{problem.message}; {RESTARTS}")
-    if problem := trouble(pods, observed.now):
+    if problem := reasons.removal(observed.learners_of(learner.attempt)):  # its Job is about to fail
+        return troubled(kind, problem.reason, f"{problem.message}; {reasons.RESTARTS}")
+    if problem := reasons.trouble(pods, observed.now):
         return troubled(kind, problem.reason, problem.message)
     current = observed.learner_jobs.get(learner.attempt)
     if current is not None and current["spec"].get("suspend"):

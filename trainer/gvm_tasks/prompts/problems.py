@@ -13,17 +13,8 @@ from gvm_api.spec import DataSpec
 from gvm_api.wording import quoted
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.images.image import Image
-from gvm_tasks.prompts.cells import (
-    IMAGE_MARK,
-    Message,
-    Tool,
-    as_answer,
-    as_tools,
-    as_variables,
-    folded,
-    plain,
-    tool_name,
-)
+from gvm_tasks.prompts import cells
+from gvm_tasks.prompts.cells import IMAGE_MARK, Message, Tool
 from gvm_tasks.prompts.damage import damaged_command
 from gvm_tasks.prompts.image_columns import other_media_columns, unseen_images
 from gvm_tasks.prompts.markers import as_word, find_markers
@@ -140,7 +131,7 @@ class Problems:
         self._has_variables = VARIABLES_COLUMN in self.rows.columns
         used = {self.data.answer_field, *(placeholder.column for placeholder in self.placeholders)}
         self._has_tools = TOOLS_COLUMN in self.rows.columns and TOOLS_COLUMN not in used
-        self._answer_header = folded(self.data.answer_field)
+        self._answer_header = cells.folded(self.data.answer_field)
         self._uses_of_question = self.template.count("{prompt}")
         self._uses_of_values = [
             at
@@ -176,7 +167,9 @@ class Problems:
     def note_markers(self, system_prompt: str | None) -> None:
         """Find the words that stand for a missing answer. The `markers` so far are those of the training set."""
         unmarked = replace(self, markers=frozenset())
-        answers = ((number, self.rows.cell(number, self.data.answer_field, as_answer)) for number in self.rows.numbers)
+        answers = (
+            (number, self.rows.cell(number, self.data.answer_field, cells.as_answer)) for number in self.rows.numbers
+        )
         self.markers = find_markers(
             ((number, answer) for number, answer in answers if answer is not None),
             lambda number: f"{system_prompt or ''}\n{unmarked.wording(number)}",
@@ -204,8 +197,8 @@ class Problems:
         if not isinstance(problem.answer, str):
             if not self.first_object and _has_object(problem.answer):
                 self.first_object = problem.number
-        elif problem.answer and folded(problem.answer.lstrip("\ufeff")) == self._answer_header:
-            is_header = folded(str(problem.question).lstrip("\ufeff")) == folded(self.data.prompt_field)
+        elif problem.answer and cells.folded(problem.answer.lstrip("\ufeff")) == self._answer_header:
+            is_header = cells.folded(str(problem.question).lstrip("\ufeff")) == cells.folded(self.data.prompt_field)
             self.first_header = self.first_header or (problem.number if is_header else 0)
 
     def at(self, number: int, *, question: str | list[Message] | None = None) -> Problem | None:
@@ -214,7 +207,7 @@ class Problems:
         A `question` takes the place of the one in the column `promptField`.
         """
         rows, data = self.rows, self.data
-        answer = rows.cell(number, data.answer_field, as_answer) if data.answer_field else ""
+        answer = rows.cell(number, data.answer_field, cells.as_answer) if data.answer_field else ""
         answer = None if self.markers and as_word(answer) in self.markers else answer
         if answer is None and not self.keeps_unanswered:
             return None
@@ -242,8 +235,8 @@ class Problems:
             str(self.first_numbers.get(number, number)) if data.id_field is None else rows.text(number, data.id_field)
         )
         row_id = f"{self.source}/{row_id}" if self.source else row_id
-        variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
-        tools = rows.cell(number, TOOLS_COLUMN, as_tools) if self._has_tools else ()
+        variables = rows.cell(number, VARIABLES_COLUMN, cells.as_variables) if self._has_variables else {}
+        tools = rows.cell(number, TOOLS_COLUMN, cells.as_tools) if self._has_tools else ()
         if tools and _are_described(tools, question, texts):
             tools = ()
         texts += tuple(image.digest for image in images)
@@ -256,7 +249,7 @@ class Problems:
 
     def prompt(self, problem: Problem, *, source: str) -> Prompt:
         """The prompt of a problem, as far as it is known before rendering. `source` is as in `Prompt`."""
-        row = dict.fromkeys(self.rows.columns) | plain(self.rows.rows[problem.number - 1])
+        row = dict.fromkeys(self.rows.columns) | cells.plain(self.rows.rows[problem.number - 1])
         return Prompt(
             id=problem.id,
             text="",
@@ -264,7 +257,7 @@ class Problems:
             answer=problem.answer,
             row=without_bytes(row) if self.images else row,
             answer_column=self.data.answer_field,
-            question=plain(readable(problem.question) if problem.images else problem.question),
+            question=cells.plain(readable(problem.question) if problem.images else problem.question),
             variables=problem.variables,
             source=source,
             rewards=self.rewards,
@@ -364,7 +357,7 @@ def _are_described(tools: Sequence[Tool], question: str | list[Message], texts: 
     """Whether the system message names all the tools, or another text names them in quotes."""
     has_system = not isinstance(question, str) and question[0]["role"] in ("system", "developer")
     system, whole = texts[0] if has_system and texts else "", " ".join(texts).replace("'", '"')
-    return all(name in system or f'"{name}"' in whole for name in map(tool_name, tools))
+    return all(name in system or f'"{name}"' in whole for name in map(cells.tool_name, tools))
 
 
 def _has_object(answer: Any) -> bool:

@@ -18,16 +18,9 @@ from gvm_host.model_folder import is_hub_id
 from gvm_host.user_code import is_in_code
 from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.prompts.cells import Message, Row, as_question, as_text, folded, value_of
+from gvm_tasks.prompts.files import formats
 from gvm_tasks.prompts.files.arrow import with_label_names
 from gvm_tasks.prompts.files.folders import Split, find_split, format_file_names
-from gvm_tasks.prompts.files.formats import (
-    FOR_TESTS,
-    FORMATS,
-    format_of,
-    missing_shards,
-    read_file,
-    reading_error,
-)
 from gvm_tasks.prompts.hub_rows import HubData, newest_commit
 from gvm_tasks.prompts.packed import PackedRows
 
@@ -64,7 +57,7 @@ class Rows:
     @property
     def hint(self) -> str:
         """Ends a message about a JSON file whose only object seems to contain all rows, or all columns."""
-        if len(self.rows) > 1 or format_of(Path(self.source)) != ".json":
+        if len(self.rows) > 1 or formats.format_of(Path(self.source)) != ".json":
             return ""
         if self.conversation_column or not any(isinstance(value, list | dict) for value in self.rows[0].values()):
             return ""
@@ -141,12 +134,12 @@ class Rows:
         remarks = [SpecProblem(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
         if left_out := [file for file in self.left_out if file.resolve() not in known]:
             first, fix = self.files[0][0], ""
-            is_related = any(format_of(file) and file.name.startswith(first.stem) for file in left_out)
+            is_related = any(formats.format_of(file) and file.name.startswith(first.stem) for file in left_out)
             if is_related and len(self.files) == 1 and first.stem.isalpha():
                 fix = f"to read them too, rename {first.name} to {first.stem}-0{first.suffix}"
             reason = f"files of {self.source!r} that are left out: {format_file_names(left_out, folder)}"
             remarks.append(SpecProblem(f"{field}.path", reason, fix))
-        for_tests = [file for file, _ in self.files if FOR_TESTS.match(str(file.relative_to(folder)))]
+        for_tests = [file for file, _ in self.files if formats.FOR_TESTS.match(str(file.relative_to(folder)))]
         if 0 < len(for_tests) < len(self.files):
             reason = f"{format_file_names(for_tests, folder)} is read with the other files of {self.source!r}"
             remarks.append(SpecProblem(f"{field}.path", reason, "if it is another split, name it like test.jsonl"))
@@ -259,7 +252,7 @@ def check_path(data: DataSpec, *, field: str) -> None:
 def is_missing(data: DataSpec) -> bool:
     """Whether the path does not exist here and cannot be a hub ID."""
     path = Path(data.path).expanduser()
-    return not path.exists() and (format_of(path) is not None or not is_hub_id(data.path))
+    return not path.exists() and (formats.format_of(path) is not None or not is_hub_id(data.path))
 
 
 def by_field(spec: JobSpec) -> dict[str, DataSpec]:
@@ -283,8 +276,8 @@ def _check_file(path: Path, data: DataSpec, field: str) -> None:
         raise SpecError(f"{field}.config", f"{data.config!r} does not apply to the file {path}", "remove it")
     if data.split not in ("train", ""):
         raise SpecError(f"{field}.split", f"{data.split!r} is not a split of the file {path}", "remove it")
-    if format_of(path) is None:
-        fix = f"use one of: {', '.join(FORMATS)}, also with .gz or .zip; a spreadsheet's text with tabs is .tsv"
+    if formats.format_of(path) is None:
+        fix = f"use one of: {', '.join(formats.FORMATS)}, also with .gz or .zip; a spreadsheet's text with tabs is .tsv"
         raise SpecError(f"{field}.path", f"{str(path)!r} has an unknown format", fix)
 
 
@@ -304,11 +297,11 @@ class _FileRows:
         self.left_out = sorted(set.intersection(*(set(split.left_out) for split, _ in parts)))
         for split, part in parts:
             if self._path.is_dir():
-                self.doubts += [f"{self._path}: {remark}" for remark in missing_shards(split.files)]
+                self.doubts += [f"{self._path}: {remark}" for remark in formats.missing_shards(split.files)]
             skipped = 0
             for file in split.files:
                 self.files.append((file, self._num_rows + 1 - max(part.start - skipped, 0)))
-                for row in read_file(file, columns=self._columns, remark=self.doubts.append):
+                for row in formats.read_file(file, columns=self._columns, remark=self.doubts.append):
                     if skipped in part:
                         self._num_rows += 1
                         yield with_label_names(row, split.labels) if split.labels else row
@@ -324,10 +317,10 @@ class _FileRows:
             else:
                 split = self._hub.split(name)
         except (OSError, ValueError) as error:
-            raise reading_error(f"{self._data.path!r} cannot be read", error) from error
+            raise formats.reading_error(f"{self._data.path!r} cannot be read", error) from error
         if not any(bounds):
             return split, range(2**62)
-        total = sum(1 for file in split.files for _ in read_file(file, columns=self._columns))
+        total = sum(1 for file in split.files for _ in formats.read_file(file, columns=self._columns))
         whole = 100 if "%" in text else total  # one percent sign applies to both bounds
         start, stop = (round(int(at.rstrip("%")) * total / max(whole, 1)) if at else None for at in bounds)
         return split, range(total)[start:stop]

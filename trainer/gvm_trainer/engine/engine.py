@@ -23,6 +23,7 @@ from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_runs.disk.checksums import Sums
 from gvm_tasks.datatypes.samples import SequenceScore, TokenSequence, TrainingSample
 from gvm_tasks.images.placement import ModelInput
+from gvm_trainer.engine import measurements
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
@@ -32,12 +33,6 @@ from gvm_trainer.engine.grad_norms.gradients import require_closed_form
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.engine.learning_rate import learning_rate
 from gvm_trainer.engine.loading import ModelLoader
-from gvm_trainer.engine.measurements import (
-    collate_scoring,
-    measure_prompt_features,
-    measure_scores,
-    measure_sketches,
-)
 from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.fusion import Fusion
@@ -270,12 +265,14 @@ class Engine:
         self.engine.eval()
         sequences = sequences or ()
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
-        shard = self._scatter(sequences, collate_scoring, columns, may_share=not with_norms)
+        shard = self._scatter(sequences, measurements.collate_scoring, columns, may_share=not with_norms)
         is_old = self.spec.algorithm.old_logprobs == "learner"  # those must be rounded as in the updates
         fused = self.fusion.active() if self.fusion and not (with_norms or dither) and is_old else nullcontext()
         kind = self.spec.allocation.grad_norm.parameters if with_norms else None
         with dithered(self.policy, dither, seed, self.gang.device), fused:
-            return measure_scores(self.policy, self.gang, shard, sequences, parameters=kind, gathered=self.gathered)
+            return measurements.measure_scores(
+                self.policy, self.gang, shard, sequences, parameters=kind, gathered=self.gathered
+            )
 
     def prompt_features(self, prompts: Sequence[ModelInput] | None) -> np.ndarray | None:
         """Features of each prompt from the final hidden states (the head's inputs), float32 [m, D] with D at most 256.
@@ -286,13 +283,13 @@ class Engine:
         self.engine.eval()
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
         shard = self._scatter(sequences, collate_sequences, may_share=False)
-        return measure_prompt_features(self.policy, self.gang, shard)
+        return measurements.measure_prompt_features(self.policy, self.gang, shard)
 
     def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
         """Sketches [B, K] of the sequences' score gradients, from a forward pass alone. None except on the leader."""
         self.engine.eval()
         shard = self._scatter(sequences or (), collate_sequences)
-        return measure_sketches(self.policy, self.gang, shard, self.head_sketch())
+        return measurements.measure_sketches(self.policy, self.gang, shard, self.head_sketch())
 
     def survey(self) -> list[RankFacts]:
         """What each rank runs on, see `hardware`."""

@@ -17,15 +17,8 @@ from pydantic_core import from_json
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import ModelInput, placed_in
-from gvm_trainer.rollouts.messages import (
-    INITIAL_VERSION,
-    UNSYNCED,
-    NotDrawn,
-    SamplingParams,
-    Stop,
-    UnusableAnswerError,
-    raise_for_status,
-)
+from gvm_trainer.rollouts import messages
+from gvm_trainer.rollouts.messages import NotDrawn, SamplingParams, Stop, UnusableAnswerError
 
 PATH = "/gvm/v1/samples"
 INFO_PATH = "/gvm/v1/info"
@@ -81,7 +74,7 @@ async def stream(
     )
     call = http.stream("POST", url + PATH, params=options, json=body, timeout=timeout)
     async with call as response:
-        await raise_for_status(url, response)
+        await messages.raise_for_status(url, response)
         async for chunk in response.aiter_bytes():
             for answer in reader.feed(chunk):
                 yield answer
@@ -161,10 +154,10 @@ def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | No
         return NotDrawn(request=request, cause=str(fields["error"]))
     versions: list[int] = []
     for label in fields["weight_versions"]:
-        if label != INITIAL_VERSION and not label.removeprefix("-").isdecimal():
+        if label != messages.INITIAL_VERSION and not label.removeprefix("-").isdecimal():
             cause = f"its weights are {label!r}, not those of a policy version"
             return NotDrawn(request=request, cause=cause, is_unversioned=True)
-        versions.append(UNSYNCED if label == INITIAL_VERSION else int(label))
+        versions.append(messages.UNSYNCED if label == messages.INITIAL_VERSION else int(label))
     if not versions:
         return NotDrawn(request=request, cause="it does not say which weights answered")
     token_ids = np.fromiter(fields["token_ids"], np.int32)

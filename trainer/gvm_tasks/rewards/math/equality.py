@@ -4,19 +4,11 @@ import re
 from collections.abc import Sequence
 from fractions import Fraction
 
-from gvm_tasks.rewards.math import units
+from gvm_tasks.rewards.math import units, values
 from gvm_tasks.rewards.math.formulas import Formula
 from gvm_tasks.rewards.math.grammar import Node, parse, split_choice
 from gvm_tasks.rewards.math.intervals import is_same_set
 from gvm_tasks.rewards.math.letters import interpretations
-from gvm_tasks.rewards.math.values import (
-    is_proportional,
-    is_same_number,
-    is_same_value,
-    real_number,
-    summation_limits,
-    variables,
-)
 
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
 _OF_A_MATRIX = re.compile(r"[A-Z]\^\{(?:-1|T|\d+)\}")
@@ -63,7 +55,7 @@ def _has_unevaluated_sum(node: Node) -> bool:
     sums = [part for part in node.parts if _has_unevaluated_sum(part)]
     if sums and node.kind == "equation":
         return not any(_is_same(sums[0], side) for side in node.parts if side not in sums)
-    return bool(sums or summation_limits(node.formula))
+    return bool(sums or values.summation_limits(node.formula))
 
 
 def _spelling(text: str) -> str:
@@ -80,12 +72,12 @@ def _is_same(gold: Node, given: Node) -> bool:
     if compare := next((function for kind, function in _BY_KIND.items() if kind in kinds), None):
         return compare(gold, given)
     if kinds == {"formula"}:
-        return is_same_number(gold, given)
+        return values.is_same_number(gold, given)
     if kinds == {"words"} and _spelling(gold.text) == _spelling(given.text):
         return True
     if kinds == {"ratio"} and not re.fullmatch(r"\d{1,2}:\d\d(?::\d\d)?", gold.text):  # 10:30 is not 5:15
         terms, others = ([part.formula for part in node.parts] for node in (gold, given))
-        return is_proportional(terms, others) or _is_same_sequence(gold.parts, given.parts)
+        return values.is_proportional(terms, others) or _is_same_sequence(gold.parts, given.parts)
     if kinds == {"inequality"}:
         return _is_same_inequality(gold, given)
     is_alike = gold.signs == given.signs or (kinds == {"tuple"} and (len(gold.parts) > 2 or not gold.signs))
@@ -103,9 +95,9 @@ def _is_same_inequality(gold: Node, given: Node) -> bool:
     if gold.signs != given.signs:
         return False
     first, second = (("-", *(side.formula for side in node.parts)) for node in (gold, given))
-    is_general = len(gold.parts) == 2 and len(variables(first)) > 1
+    is_general = len(gold.parts) == 2 and len(values.variables(first)) > 1
     is_general &= not any(isinstance(side.formula, str) for side in gold.parts)
-    return _is_same_sequence(gold.parts, given.parts) or (is_general and is_same_value(first, second))
+    return _is_same_sequence(gold.parts, given.parts) or (is_general and values.is_same_value(first, second))
 
 
 def _is_same_list(gold: Node, given: Node) -> bool:
@@ -153,9 +145,10 @@ def _is_same_equation(gold: Node, given: Node) -> bool:
         return True
     # One is a multiple of the other if their ratio stays the same when the variables get other names.
     first, second = (("-", *(side.formula for side in sides)) for sides in (golds, givens))
-    is_solved = isinstance(golds[0].formula, str) and not variables(golds[1].formula)  # 2x = 10 only asks for x = 5
-    is_general = len(golds) == len(givens) == 2 and bool(variables(first)) and not is_solved
-    return is_general and is_proportional([first, _rename_variables(first)], [second, _rename_variables(second)])
+    # 2x = 10 only asks for x = 5.
+    is_solved = isinstance(golds[0].formula, str) and not values.variables(golds[1].formula)
+    is_general = len(golds) == len(givens) == 2 and bool(values.variables(first)) and not is_solved
+    return is_general and values.is_proportional([first, _rename_variables(first)], [second, _rename_variables(second)])
 
 
 def _names_a_value(side: Node, value: Node) -> bool:
@@ -163,20 +156,20 @@ def _names_a_value(side: Node, value: Node) -> bool:
     if value.kind == "matrix" and _OF_A_MATRIX.fullmatch(side.text):
         return True
     if _RATIO_OF_QUANTITIES.fullmatch(side.text):
-        return not variables(value.formula)
+        return not values.variables(value.formula)
     return side.is_name and not re.search(r"x ?\+", side.text)
 
 
 def _rename_variables(term: Formula) -> Formula:
     if isinstance(term, tuple):
         return (term[0], *map(_rename_variables, term[1:]))
-    return f"{term}*" if variables(term) else term
+    return f"{term}*" if values.variables(term) else term
 
 
 def _is_same_approximation(gold: Node, given: Node) -> bool:
     """In "1/3 ≈ 0.33" the first value counts, if the second is near it. In "x ≈ 0.33" the second counts."""
     golds, givens = (n.parts[n.parts[0].is_name :] if n.kind == "rounded" else (n,) for n in (gold, given))
-    exact, near = (real_number(side.without_unit.formula) or Fraction() for side in (givens[0], givens[-1]))
+    exact, near = (values.real_number(side.without_unit.formula) or Fraction() for side in (givens[0], givens[-1]))
     return abs(near - exact) <= abs(exact) / 10 and all(map(_is_same, golds, givens, strict=False))
 
 
@@ -185,11 +178,12 @@ def _is_same_quantity(gold: Node, given: Node) -> bool:
     if (is_percent := "%" in units.canonical(gold_unit)) != ("%" in units.canonical(unit)):
         percent, other = (first, given) if is_percent else (second, gold)
         share = Node("formula", percent.text.replace(".", ".00"), formula=("/", percent.formula, Fraction(100)))
-        is_large = not other.unit and not -1 <= (real_number(second.formula) or 0) <= 1  # 50% is 50, 0.5% is not 0.5
-        return is_same_number(share, other) or (is_large and is_same_number(first, second))
+        # 50% is 50, but 0.5% is not 0.5.
+        is_large = not other.unit and not -1 <= (values.real_number(second.formula) or 0) <= 1
+        return values.is_same_number(share, other) or (is_large and values.is_same_number(first, second))
     if re.fullmatch(r"[a-zA-Z](?:\^\{\d\})?", gold_unit + unit):  # "3 m" may be 3·m
         products = [parse(node.text.replace(" ", "")) if node.unit else node for node in (gold, given)]
-        if products[0] and products[1] and is_same_number(products[0], products[1]):
+        if products[0] and products[1] and values.is_same_number(products[0], products[1]):
             return True
     is_asked = {*units.canonical(unit)} <= {*units.canonical(gold_unit)}
     may_be_millions = re.search(r"\d\\text\{M\}$", given.text)  # 12M, whereas 12 M is molar
