@@ -19,7 +19,8 @@ from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError, Listing
 from gvm_operator.decision.actions import ReconcileResult
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import CLAIM, Observed, is_active, is_finished, read_status, stamp
+from gvm_operator.decision.objects import is_active, is_finished, stamp
+from gvm_operator.decision.observed import CLAIM, Observed, read_status
 from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import references, with_referenced
 from gvm_operator.runtime.cache import Cache

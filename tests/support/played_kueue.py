@@ -4,7 +4,7 @@ from typing import Any
 
 from job_lives import WORKING
 
-from gvm_operator.decision.observed import stamp
+from gvm_operator.decision.objects import stamp
 
 QUEUE, PRIORITY = "kueue.x-k8s.io/queue-name", "kueue.x-k8s.io/priority-class"
 TIME_LIMIT = "kueue.x-k8s.io/max-exec-time-seconds"

@@ -25,7 +25,7 @@ from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.cluster_choice import ClusterChoice
 from gvm_cli.terminal import exit_on_problems, fail, printable
 from gvm_operator.decision import claims
-from gvm_operator.decision.observed import end_of, is_active, is_leaving, runs
+from gvm_operator.decision.objects import end_of, is_active, is_leaving, runs
 
 if TYPE_CHECKING:
     from gvm_operator.clients.cluster import Cluster

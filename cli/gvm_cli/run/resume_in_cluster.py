@@ -32,7 +32,8 @@ from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
 from gvm_operator.decision import lost_fields
-from gvm_operator.decision.observed import CLAIM, is_active
+from gvm_operator.decision.objects import is_active
+from gvm_operator.decision.observed import CLAIM
 from gvm_runs.adjustments import changes_scores, is_adjustable, limit_warnings, requests_for
 from gvm_runs.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
 from gvm_runs.rewind import ANNOTATION, Rewind, is_untaken

@@ -20,7 +20,7 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import JobStatus, RoleStatus
 from gvm_cli.records.local_runs import write_status
 from gvm_cli.run.processes import Process
-from gvm_operator.decision.observed import stamp
+from gvm_operator.decision.objects import stamp
 from gvm_operator.decision.reports import figures
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.summary import unchanged_message

@@ -11,7 +11,7 @@ from gvm_api.spec import OPERATOR
 from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.decision import conditions, events
-from gvm_operator.decision.observed import time_of
+from gvm_operator.decision.objects import time_of
 
 _ROLES = {
     conditions.ROLLOUT_READY: names.ROLLOUT,

@@ -18,7 +18,7 @@ from gvm_api.status import JobStatus
 from gvm_api.wording import MISSING
 from gvm_cli.status.hints import is_bad, next_steps
 from gvm_operator.decision.conditions import HEALTH, LEARNING, find
-from gvm_operator.decision.observed import time_of
+from gvm_operator.decision.objects import time_of
 from gvm_runs.display.summary import or_dash
 
 _ROOM_FOR_MESSAGES = 150

@@ -6,7 +6,8 @@ from gvm_operator.children.labels import UID_LABEL
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.children.merge import overlaid
 from gvm_operator.decision.actions import Action, Adopt, deletions
-from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, is_leaving, role_of
+from gvm_operator.decision.objects import is_active, is_finished, is_leaving, role_of
+from gvm_operator.decision.observed import Manifest, Observed
 
 
 def owner_reference(job: Manifest) -> Manifest:

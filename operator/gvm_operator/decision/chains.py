@@ -6,7 +6,8 @@ from gvm_api.job_models import JobModel
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.decision import conditions
 from gvm_operator.decision.acceptance import INVALID_SPEC, LOST_FIELDS, OPERATOR_NAMESPACE, is_managed
-from gvm_operator.decision.observed import Manifest, Observed, is_leaving, read_status
+from gvm_operator.decision.objects import is_leaving
+from gvm_operator.decision.observed import Manifest, Observed, read_status
 
 Way = tuple[str, ...]
 """The names of jobs from the observed one to one of its sources, each of which waits for the next."""

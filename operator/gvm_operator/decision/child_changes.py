@@ -19,7 +19,8 @@ from gvm_operator.decision import adoption, migrations, nodes
 from gvm_operator.decision.acceptance import job_in
 from gvm_operator.decision.actions import Action, Create, Delete, Patch, makes_pods
 from gvm_operator.decision.gang import Gang, stop
-from gvm_operator.decision.observed import Manifest, Observed, role_of, state_of
+from gvm_operator.decision.objects import role_of, state_of
+from gvm_operator.decision.observed import Manifest, Observed
 
 _POLICY = "NetworkPolicy"
 

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from gvm_api.load import one_line
-from gvm_operator.decision.observed import Manifest, phase_of, time_of, with_condition
+from gvm_operator.decision.objects import phase_of, time_of, with_condition
+from gvm_operator.decision.observed import Manifest
 from gvm_operator.decision.reasons import Trouble, scheduler_message
 
 _EVENTS = ("ProvisioningFailed", "FailedBinding", "ExternalProvisioning")

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Literal
 
 from gvm_api.status import Condition
-from gvm_operator.decision.observed import stamp, time_of
+from gvm_operator.decision.objects import stamp, time_of
 
 ACCEPTED = "Accepted"
 MODELS_COPIED = "ModelsCopied"

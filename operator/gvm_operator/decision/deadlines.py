@@ -8,7 +8,8 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, Startup
 from gvm_operator.decision import conditions, nodes
 from gvm_operator.decision.gang import Gang
-from gvm_operator.decision.observed import Observed, is_leaving, stamp, time_of
+from gvm_operator.decision.objects import is_leaving, stamp, time_of
+from gvm_operator.decision.observed import Observed
 
 _WAITING_FOR_NODE = "waiting for a lost node"
 _LACKING_NODES = "waiting for free nodes"

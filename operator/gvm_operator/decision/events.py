@@ -10,7 +10,8 @@ from typing import Any, Literal
 from gvm_api.status import Condition, JobStatus
 from gvm_operator.decision import conditions, source_models
 from gvm_operator.decision.acceptance import VALID
-from gvm_operator.decision.observed import Manifest, stamp
+from gvm_operator.decision.objects import stamp
+from gvm_operator.decision.observed import Manifest
 
 COMPONENT = "gvm-operator"
 _NORMAL_REASONS = (

@@ -11,22 +11,8 @@ from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import conditions, nodes, reasons, server_release
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    condition_of,
-    end_of,
-    is_active,
-    is_out_of_reach,
-    is_ready,
-    node_of,
-    phase_of,
-    runs,
-    stamp,
-    volume_name,
-    was_rejected,
-)
+from gvm_operator.decision import conditions, nodes, objects, reasons, server_release
+from gvm_operator.decision.observed import Manifest, Observed, volume_name
 from gvm_operator.decision.reasons import FATAL, NODE_NOT_READY, REMOVED, SERVERS_CRASHING, SILENT, Trouble
 
 _DELETED, _VANISHED = "Deleted", "Vanished"
@@ -46,7 +32,7 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
         if recorded is None or recorded.reason not in (NODE_NOT_READY, REMOVED) or job is None:
             return recorded
         # The node is back, or the eviction was called off.
-        return None if sum(map(is_active, staying)) == job["spec"]["completions"] else recorded
+        return None if sum(map(objects.is_active, staying)) == job["spec"]["completions"] else recorded
     servers_lost_nodes = nodes.lacks_nodes_in_queue(observed) and _lacked_servers(observed, cause, staying)
     is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt) or servers_lost_nodes
     # A node is only declared lost after its peers have failed. Other causes get vaguer once pods are gone.
@@ -54,7 +40,7 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
     is_settled = recorded and (recorded.disruption or recorded.reason == SILENT) and cause.reason not in FATAL
     if recorded is not None and (is_settled or not is_better):
         return recorded
-    time = recorded.time if recorded is not None else stamp(observed.now)
+    time = recorded.time if recorded is not None else objects.stamp(observed.now)
     # Whether the node is to blame depends on the servers, which may have recovered or failed since.
     if recorded is not None and recorded.reason == cause.reason and not (recorded.node and cause.node):
         cause = replace(cause, node=recorded.node)
@@ -64,7 +50,7 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
 def job_failure(observed: Observed, attempt: int) -> Manifest | None:
     """The condition that says that an attempt's Job has failed. Kubernetes sets Failed after its last pod stopped."""
     job = observed.learner_jobs.get(attempt, {})
-    return condition_of(job, "Failed") or condition_of(job, "FailureTarget")
+    return objects.condition_of(job, "Failed") or objects.condition_of(job, "FailureTarget")
 
 
 def _cause(observed: Observed, attempt: int) -> Trouble | None:
@@ -72,7 +58,7 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
         return None
     pods, staying = observed.learners_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
     condition = job_failure(observed, attempt)
-    if condition is None and not any((end_of(pod, names.LEARNER) or {}).get("exitCode") for pod in staying):
+    if condition is None and not any((objects.end_of(pod, names.LEARNER) or {}).get("exitCode") for pod in staying):
         return reasons.removal(pods) or reasons.unreachable_node_trouble(pods)
     lost = reasons.unreachable_node_trouble([*pods, *nodes.lost_pods(observed, names.ALLOCATOR)])
     # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
@@ -92,30 +78,30 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
 
 def _lacked_servers(observed: Observed, failed: Trouble, learners: list[Manifest]) -> bool:
     """Whether a learner has failed because of its servers' pods, so that its own node is not to blame."""
-    servers = [pod for pod in observed.pods_of(names.ROLLOUT) if is_active(pod)]
+    servers = [pod for pod in observed.pods_of(names.ROLLOUT) if objects.is_active(pod)]
     if not servers or failed.reason != "Error" or nodes.HARDWARE_FAULT.search(failed.message):
         return False
     if failed.node in nodes.nodes_of_crashing_servers(observed):
         return False
-    are_down = not any(map(is_ready, servers)) and reasons.trouble(servers) is not None
+    are_down = not any(map(objects.is_ready, servers)) and reasons.trouble(servers) is not None
     gave_up = reasons.termination_message(learners, env.SERVER_ERROR)
-    return are_down or (bool(gave_up) and not all(map(is_ready, servers)))
+    return are_down or (bool(gave_up) and not all(map(objects.is_ready, servers)))
 
 
 def _never_ran(observed: Observed, attempt: int) -> bool:
-    failed = [pod for pod in observed.learners_of(attempt) if phase_of(pod) == "Failed"]
-    return bool(failed) and all(map(was_rejected, failed))
+    failed = [pod for pod in observed.learners_of(attempt) if objects.phase_of(pod) == "Failed"]
+    return bool(failed) and all(map(objects.was_rejected, failed))
 
 
 def silence(observed: Observed, job: GVMTrainingJob, attempt: int) -> tuple[datetime, Trouble] | None:
     """If a learner has stopped reporting although all its pods run: since when, and the trouble to show."""
     progress, pods = observed.report_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
-    running = [pod for pod in pods if is_active(pod) and runs(pod, names.LEARNER) and not is_out_of_reach(pod)]
+    running = list(filter(objects.has_running_learner, pods))
     if progress is None or progress.silent_since is None or len(running) != job.spec.learner.replicas:
         return None
     since = datetime.fromtimestamp(progress.silent_since, UTC)
-    node = next((node_of(pod) for pod in running if pod["metadata"]["uid"] == progress.learner_id), node_of(running[0]))
-    message = f"has not reported{f' from node {node}' if node else ''} since {stamp(since)}"
+    node = objects.node_of(next((pod for pod in running if pod["metadata"]["uid"] == progress.learner_id), running[0]))
+    message = f"has not reported{f' from node {node}' if node else ''} since {objects.stamp(since)}"
     return since, Trouble(reason=SILENT, message=message, node=node)
 
 
@@ -165,10 +151,10 @@ def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
     can_move_alone = names.ROLLOUT not in followers(job, observed.access_modes)
     if is_training or can_move_alone or len(status.failed_nodes) >= _MAX_FAILED_NODES:
         return observed
-    learners = filter(is_active, observed.pods_of(names.LEARNER, attempt=attempt))
-    faulty = ({*map(node_of, learners)} & {*nodes.nodes_of_crashing_servers(observed)}) - {*status.failed_nodes}
+    learners = filter(objects.is_active, observed.pods_of(names.LEARNER, attempt=attempt))
+    faulty = ({*map(objects.node_of, learners)} & {*nodes.nodes_of_crashing_servers(observed)}) - {*status.failed_nodes}
     crash = reasons.trouble(
-        [pod for pod in observed.pods_of(names.ROLLOUT) if node_of(pod) in faulty and is_active(pod)]
+        [pod for pod in observed.pods_of(names.ROLLOUT) if objects.node_of(pod) in faulty and objects.is_active(pod)]
     )
     if crash is None or failure_of(observed, attempt) is not None:
         return observed
@@ -176,7 +162,7 @@ def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
 
 
 def _with_failure(observed: Observed, cause: Trouble, *, is_disruption: bool) -> Observed:
-    time = stamp(observed.now)
+    time = objects.stamp(observed.now)
     failed = LearnerFailure(attempt=observed.attempt, time=time, disruption=is_disruption, **asdict(cause))
     return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
 

@@ -12,21 +12,9 @@ from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import nodes
+from gvm_operator.decision import nodes, objects
 from gvm_operator.decision.failures import DISRUPTIONS, failure_of, history, job_failure
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    condition_of,
-    end_of,
-    is_active,
-    is_finished,
-    is_running,
-    node_of,
-    phase_of,
-    role_of,
-    time_of,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.reasons import FATAL, RESTARTS, SERVERS_CRASHING, SILENT, stopping_message
 
 _BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 10.0, 300.0
@@ -58,10 +46,10 @@ def gang(observed: Observed, job: GVMTrainingJob) -> Gang:
         return Gang(state="complete", attempt=attempt)
     if current is None:
         return _when_free(observed, attempt) if failure is None else _after_failure(observed, job, failure, {})
-    if done := condition_of(current, "Complete"):
-        return Gang(state="complete", attempt=attempt, ended_at=time_of(done.get("lastTransitionTime")))
+    if done := objects.condition_of(current, "Complete"):
+        return Gang(state="complete", attempt=attempt, ended_at=objects.time_of(done.get("lastTransitionTime")))
     failed = job_failure(observed, attempt)
-    has_running_container = any(map(is_running, observed.learners_of(attempt)))
+    has_running_container = any(map(objects.is_running, observed.learners_of(attempt)))
     if (failed or has_running_container) and (success := _success(observed, job, attempt)):
         return success
     if failure is not None and (failed or failure.reason in (SILENT, SERVERS_CRASHING)):
@@ -77,17 +65,18 @@ def _success(observed: Observed, job: GVMTrainingJob, attempt: int) -> Gang | No
     Kubernetes waits for containers that still run, e.g. a proxy, and calls the pod failed if one of them has failed.
     """
     pods = observed.learners_of(attempt)
-    done = [pod for pod in pods if phase_of(pod) == "Succeeded" or end_of(pod, names.LEARNER)]
-    ends = [end for pod in done if (end := end_of(pod, names.LEARNER))]
+    done = [pod for pod in pods if objects.phase_of(pod) == "Succeeded" or objects.end_of(pod, names.LEARNER)]
+    ends = [end for pod in done if (end := objects.end_of(pod, names.LEARNER))]
     if not ends or len(done) < job.spec.learner.replicas or any(end.get("exitCode") for end in ends):
         return None
-    return Gang(state="complete", attempt=attempt, ended_at=time_of(max(end.get("finishedAt") or "" for end in ends)))
+    ended_at = objects.time_of(max(end.get("finishedAt") or "" for end in ends))
+    return Gang(state="complete", attempt=attempt, ended_at=ended_at)
 
 
 def _failure_beside_others(observed: Observed, attempt: int) -> Manifest | None:
     """How a learner failed in a pod that keeps running because of a container that the user added."""
-    pods = filter(is_running, observed.pods_of(names.LEARNER, attempt=attempt))
-    ends = [end for pod in pods if (end := end_of(pod, names.LEARNER)) is not None]
+    pods = filter(objects.is_running, observed.pods_of(names.LEARNER, attempt=attempt))
+    ends = [end for pod in pods if (end := objects.end_of(pod, names.LEARNER)) is not None]
     return next((end for end in ends if end.get("exitCode")), None)
 
 
@@ -100,7 +89,7 @@ def _when_free(observed: Observed, attempt: int) -> Gang:
 
 def _possible_writers(observed: Observed) -> list[Manifest]:
     """Learners and lost allocators of any job with this name that may still write, even if they are being deleted."""
-    learners = [pod for pod in observed.pods if role_of(pod) == names.LEARNER and is_active(pod)]
+    learners = [pod for pod in observed.pods if objects.role_of(pod) == names.LEARNER and objects.is_active(pod)]
     return learners + nodes.lost_pods(observed, names.ALLOCATOR)
 
 
@@ -108,8 +97,8 @@ def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFail
     attempt, remaining = failure.attempt, _possible_writers(observed)
     # They would keep the next learner on the same node.
     stopped_roles = followers(job, observed.access_modes) if failure.node else ()
-    others = (pod for pod in observed.pods if role_of(pod) in stopped_roles and pod not in remaining)
-    remaining += [pod for pod in others if is_active(pod) and node_of(pod) == failure.node]
+    others = (pod for pod in observed.pods if objects.role_of(pod) in stopped_roles and pod not in remaining)
+    remaining += [pod for pod in others if objects.is_active(pod) and objects.node_of(pod) == failure.node]
     message = f"{failure.message}; {stopping_message(remaining) if remaining else RESTARTS}"
     waiting = Gang(state="wait", attempt=attempt, reason=failure.reason, message=message, stopped_roles=stopped_roles)
     num_failures = attempt - history(observed, attempt)["disruptions"]
@@ -122,7 +111,7 @@ def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFail
     if is_last:
         last = f"{failure.message} (restarts: {num_failures}, runPolicy.backoffLimit)"
         return Gang(state="failed", attempt=attempt, reason="BackoffLimitExceeded", message=last)
-    failed_at = time_of(condition.get("lastTransitionTime") or failure.time) or observed.now
+    failed_at = objects.time_of(condition.get("lastTransitionTime") or failure.time) or observed.now
     # A node that rejects pods would otherwise get a new Job every few seconds, for ever.
     was_rejected = failure.disruption and failure.reason not in DISRUPTIONS
     retry_at = failed_at + backoff(attempt if was_rejected else num_failures)
@@ -134,7 +123,9 @@ def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFail
 def stop(job: Manifest) -> Manifest:
     """The change that lets Kubernetes end a Job as failed and stop its pods. Empty if that is done."""
     is_done = (
-        is_finished(job) or condition_of(job, "FailureTarget") is not None or "activeDeadlineSeconds" in job["spec"]
+        objects.is_finished(job)
+        or objects.condition_of(job, "FailureTarget") is not None
+        or "activeDeadlineSeconds" in job["spec"]
     )
     return {} if is_done else {"spec": {"activeDeadlineSeconds": 1}}
 

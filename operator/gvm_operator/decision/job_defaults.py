@@ -12,7 +12,8 @@ from gvm_operator.children.defaults import JobDefaults, config_map, recorded_in
 from gvm_operator.decision.acceptance import INVALID_JOB_DEFAULTS, Acceptance
 from gvm_operator.decision.actions import Action, Create, Patch
 from gvm_operator.decision.adoption import owner_reference
-from gvm_operator.decision.observed import Manifest, Observed, is_leaving
+from gvm_operator.decision.objects import is_leaving
+from gvm_operator.decision.observed import Manifest, Observed
 
 
 def in_effect(observed: Observed, current: JobDefaults, *, are_valid: bool) -> JobDefaults:

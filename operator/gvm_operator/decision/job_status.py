@@ -17,19 +17,8 @@ from gvm_operator.decision.deadlines import startup
 from gvm_operator.decision.failures import history
 from gvm_operator.decision.gang import Gang
 from gvm_operator.decision.health import with_health
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    is_active,
-    is_placed,
-    is_ready,
-    phase_of,
-    role_of,
-    saved_report_in,
-    stamp,
-    stop_message,
-    volume_name,
-)
+from gvm_operator.decision.objects import is_active, is_placed, is_ready, phase_of, role_of, stamp
+from gvm_operator.decision.observed import Manifest, Observed, saved_report_in, stop_message, volume_name
 from gvm_operator.decision.reasons import stopping_message
 from gvm_operator.decision.verdicts import (
     FINISHED,

@@ -25,7 +25,8 @@ from gvm_operator.children.site import cluster_site
 from gvm_operator.decision import migrations
 from gvm_operator.decision.actions import Action, Patch
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import CLAIM, Manifest, Observed, is_leaving
+from gvm_operator.decision.objects import is_leaving
+from gvm_operator.decision.observed import CLAIM, Manifest, Observed
 
 NOTED = (
     *resolution.OF_THE_PODS,

@@ -13,7 +13,8 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.placement import may_require_servers
 from gvm_operator.children.pods import is_scheduled_with_others
 from gvm_operator.children.workload import has_pods
-from gvm_operator.decision.observed import Manifest, Observed, is_placed, role_of
+from gvm_operator.decision.objects import is_placed, role_of
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.reasons import scheduler_message
 
 _NO_ROOM = re.compile("Insufficient |cannot allocate all claims")

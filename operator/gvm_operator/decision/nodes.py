@@ -11,26 +11,9 @@ from gvm_operator.children.merge import nested, overlaid
 from gvm_operator.children.placement import AccessModes, followers, other_nodes_than
 from gvm_operator.children.queue_labels import queue_of
 from gvm_operator.children.workload import has_pods
-from gvm_operator.decision import conditions
+from gvm_operator.decision import conditions, objects
 from gvm_operator.decision.actions import Action, Delete
-from gvm_operator.decision.observed import (
-    NODE_LOST,
-    Manifest,
-    Observed,
-    any_condition,
-    condition_of,
-    end_of,
-    is_active,
-    is_finished,
-    is_out_of_reach,
-    is_placed,
-    is_ready,
-    node_of,
-    role_of,
-    state_of,
-    time_of,
-    with_condition,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 
 _STUCK = timedelta(seconds=30)
 """Time after its grace period from which a pod that still exists is stuck."""
@@ -48,20 +31,21 @@ def with_node_state(pod: Manifest, node_conditions: Sequence[Manifest]) -> Manif
     if ready is None or ready["status"] == "True":
         return pod
     since = max(ready.get("lastTransitionTime") or "", pod["metadata"].get("creationTimestamp") or "")
-    return with_condition(pod, {"type": NODE_LOST, "status": "True", "lastTransitionTime": since})
+    return objects.with_condition(pod, {"type": objects.NODE_LOST, "status": "True", "lastTransitionTime": since})
 
 
 def _unready_since(pod: Manifest) -> datetime | None:
-    return time_of((condition_of(pod, NODE_LOST) or any_condition(pod, "Ready")).get("lastTransitionTime"))
+    condition = objects.condition_of(pod, objects.NODE_LOST) or objects.any_condition(pod, "Ready")
+    return objects.time_of(condition.get("lastTransitionTime"))
 
 
 def _lost_since(pod: Manifest) -> datetime | None:
     """Since when a pod's node has not responded, or else when the pod should have stopped."""
-    if not is_active(pod) or not node_of(pod):
+    if not objects.is_active(pod) or not objects.node_of(pod):
         return None
-    if is_out_of_reach(pod) and (since := _unready_since(pod)):
+    if objects.is_out_of_reach(pod) and (since := _unready_since(pod)):
         return since
-    return time_of(pod["metadata"].get("deletionTimestamp"))  # the end of its grace period
+    return objects.time_of(pod["metadata"].get("deletionTimestamp"))  # the end of its grace period
 
 
 def lost_pods(observed: Observed, *roles: str) -> list[Manifest]:
@@ -69,9 +53,9 @@ def lost_pods(observed: Observed, *roles: str) -> list[Manifest]:
     return [
         pod
         for pod in observed.pods
-        if role_of(pod) in roles
+        if objects.role_of(pod) in roles
         and (since := _lost_since(pod)) is not None
-        and (is_out_of_reach(pod) or since + _STUCK <= observed.now)
+        and (objects.is_out_of_reach(pod) or since + _STUCK <= observed.now)
     ]
 
 
@@ -93,19 +77,20 @@ def removals(observed: Observed, lost_node_seconds: int) -> tuple[list[Action], 
 
 def scaled_to_zero(children: Sequence[Manifest], *roles: str) -> list[Manifest]:
     """The children, with the Deployments of these roles scaled to 0."""
-    stopped = [child for child in children if child["kind"] == "Deployment" and role_of(child) in roles]
+    stopped = [child for child in children if child["kind"] == "Deployment" and objects.role_of(child) in roles]
     return [overlaid(child, {"spec": {"replicas": 0}}) if child in stopped else child for child in children]
 
 
 def nodes_of_crashing_servers(observed: Observed) -> list[str]:
     """The nodes on which a server keeps crashing, unless its settings may be the cause."""
     pods = observed.pods_of(names.ROLLOUT)
-    others_work = any(map(is_ready, pods)) or conditions.is_true(observed.status.conditions, conditions.LEARNER_RUNNING)
+    learner_works = conditions.is_true(observed.status.conditions, conditions.LEARNER_RUNNING)
+    others_work = learner_works or any(map(objects.is_ready, pods))
     faulty = set()
-    for pod in filter(node_of, pods):
+    for pod in filter(objects.node_of, pods):
         crash = _last_crash(pod)
         if crash and (others_work or _was_ready(pod) or HARDWARE_FAULT.search(crash.get("message") or "")):
-            faulty.add(node_of(pod))
+            faulty.add(objects.node_of(pod))
     return sorted(faulty)
 
 
@@ -113,17 +98,17 @@ def with_hardware_faults(observed: Observed, role: str, *, since: datetime | Non
     """The nodes whose hardware has ended the current learner, or keeps crashing a server."""
     if role == names.LEARNER:
         # A failed pod only counts once its Job has ended, because stopping that Job would delete the pod's log.
-        has_ended = is_finished(observed.learner_jobs.get(observed.attempt, {}))
-        pods = [pod for pod in observed.learners_of(observed.attempt) if has_ended or is_active(pod)]
-        ends = [(pod, end_of(pod, role)) for pod in pods]
+        has_ended = objects.is_finished(observed.learner_jobs.get(observed.attempt, {}))
+        pods = [pod for pod in observed.learners_of(observed.attempt) if has_ended or objects.is_active(pod)]
+        ends = [(pod, objects.end_of(pod, role)) for pod in pods]
     else:
         ends = [(pod, _last_crash(pod)) for pod in observed.pods_of(role)]
     faulty = set()
     for pod, end in ends:
-        if end and end.get("exitCode") and node_of(pod) and HARDWARE_FAULT.search(end.get("message") or ""):
-            ended_at = time_of(end.get("finishedAt"))
+        if end and end.get("exitCode") and objects.node_of(pod) and HARDWARE_FAULT.search(end.get("message") or ""):
+            ended_at = objects.time_of(end.get("finishedAt"))
             if since is None or ended_at is None or ended_at >= since:
-                faulty.add(node_of(pod))
+                faulty.add(objects.node_of(pod))
     return faulty
 
 
@@ -132,21 +117,21 @@ def lacks_nodes_in_queue(observed: Observed) -> bool:
     record = observed.status.queue
     if record is None or not record.had_nodes or not queue_of(observed.job):
         return False
-    return not all(map(is_placed, observed.active_role_pods))
+    return not all(map(objects.is_placed, observed.active_role_pods))
 
 
 def _last_crash(pod: Manifest) -> Manifest | None:
     """How a server last ended, if it keeps crashing. OOM kills are ignored: the limit is the same on any node."""
     for container in pod["status"].get("containerStatuses") or ():
-        waiting, end = state_of(container, "waiting"), state_of(container, "terminated", last=True)
+        waiting, end = objects.state_of(container, "waiting"), objects.state_of(container, "terminated", last=True)
         if waiting.get("reason") == "CrashLoopBackOff" and container.get("restartCount", 0) >= _NUM_CRASHES:
-            return end if is_active(pod) and end.get("reason") != "OOMKilled" else None
+            return end if objects.is_active(pod) and end.get("reason") != "OOMKilled" else None
     return None
 
 
 def _was_ready(pod: Manifest) -> bool:
     """Whether a pod was ever ready. If it never was, its Ready condition dates from its start."""
-    started, since = time_of(pod["status"].get("startTime")), _unready_since(pod)
+    started, since = objects.time_of(pod["status"].get("startTime")), _unready_since(pod)
     return started is not None and since is not None and since - started > timedelta(seconds=10)
 
 
@@ -162,7 +147,7 @@ def avoid_failed_nodes(
     terms = [_avoidance_term(failed, weight=100), *([_avoidance_term(failed[-1:], weight=50)] if failed[1:] else [])]
     movable = movable_roles(job, status, modes)
     return [
-        _with_preferences(child, terms) if has_pods(child) and role_of(child) in movable else child
+        _with_preferences(child, terms) if has_pods(child) and objects.role_of(child) in movable else child
         for child in children
     ]
 
@@ -185,7 +170,7 @@ def movable_roles(job: GVMTrainingJob, status: JobStatus, modes: AccessModes) ->
 
 def server_move(observed: Observed, child: Manifest, wanted: Manifest) -> Manifest:
     """The change to the servers' Deployment if one of them crashes on a node that it does not avoid yet."""
-    if (child["kind"], role_of(child)) != ("Deployment", names.ROLLOUT):
+    if (child["kind"], objects.role_of(child)) != ("Deployment", names.ROLLOUT):
         return {}
     if (_avoided_nodes(wanted) - _avoided_nodes(child)).isdisjoint(nodes_of_crashing_servers(observed)):
         return {}

@@ -11,16 +11,7 @@ from gvm_api.base import Manifest
 from gvm_api.load import one_line
 from gvm_host import gpus
 from gvm_host.root_cause import last_line, root_cause
-from gvm_operator.decision.observed import (
-    any_condition,
-    condition_of,
-    is_active,
-    is_out_of_reach,
-    node_of,
-    phase_of,
-    state_of,
-    time_of,
-)
+from gvm_operator.decision import objects
 
 _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |not found$).*")
 """What the scheduler adds to every reason."""
@@ -63,7 +54,7 @@ def trouble(pods: Sequence[Manifest], now: datetime | None = None) -> Trouble | 
 
 def claim_due(pod: Manifest) -> datetime | None:
     """If a pod waits for a claim to be bound: when that stops being normal."""
-    born = time_of(pod["metadata"].get("creationTimestamp"))
+    born = objects.time_of(pod["metadata"].get("creationTimestamp"))
     return born + _BINDING if born and "unbound immediate PersistentVolumeClaims" in scheduler_message(pod) else None
 
 
@@ -73,7 +64,7 @@ def unusable_image(servers: Sequence[Manifest]) -> Trouble | None:
         if (problem := _pod_trouble(pod)) is not None and problem.reason == "InvalidImageName":
             return problem
         for container in _containers(pod):
-            end = state_of(container, "terminated") or state_of(container, "terminated", last=True)
+            end = objects.state_of(container, "terminated") or objects.state_of(container, "terminated", last=True)
             if container["name"] == "vllm" and end.get("exitCode") == gpus.CpuBuildError.exit_code:
                 return _termination_trouble(pod, end)
     return None
@@ -82,7 +73,7 @@ def unusable_image(servers: Sequence[Manifest]) -> Trouble | None:
 def creation_trouble(deployments: Sequence[Manifest]) -> Trouble | None:
     """Why a Deployment cannot create its pods, e.g. because a quota is exhausted."""
     for deployment in deployments:
-        if condition := condition_of(deployment, "ReplicaFailure"):
+        if condition := objects.condition_of(deployment, "ReplicaFailure"):
             cause = condition.get("message") or "pods cannot be created"
             message = _line(deployment["metadata"]["name"], cause, "deployment")
             return Trouble(reason=condition.get("reason") or "FailedCreate", message=message)
@@ -98,7 +89,7 @@ def refused_pods(job: Manifest, events: Sequence[Manifest]) -> str:
 
 def prepared_since(pod: Manifest) -> datetime | None:
     """Since when a node has been preparing a pod's containers. None if it is not."""
-    return time_of(pod["status"].get("startTime")) if any(map(_is_being_prepared, _containers(pod))) else None
+    return objects.time_of(pod["status"].get("startTime")) if any(map(_is_being_prepared, _containers(pod))) else None
 
 
 def with_event_reason(pod: Manifest, events: Sequence[Manifest]) -> Manifest:
@@ -121,20 +112,21 @@ def failure(pods: Sequence[Manifest]) -> Trouble | None:
     if ended:
         _, pod, end = min(ended, key=lambda ending: (ending[0], ending[1]["metadata"]["name"]))
         return _termination_trouble(pod, end)
-    evicted = [pod for pod in pods if phase_of(pod) == "Failed"]
+    evicted = [pod for pod in pods if objects.phase_of(pod) == "Failed"]
     return _pod_trouble(evicted[0]) if evicted else None
 
 
 def removal(pods: Sequence[Manifest]) -> Trouble | None:
     """Why Kubernetes removes a pod from its node, e.g. to drain it."""
     for pod in pods:
-        if target := condition_of(pod, REMOVED):
+        if target := objects.condition_of(pod, REMOVED):
             message = f"removed from node {pod['spec'].get('nodeName')}: {target.get('message')}"
             is_short = (pod.get("status") or {}).get("reason") == "Evicted"  # the node is short of memory or disk
             reason = "Evicted" if is_short else REMOVED
             # Without the permission to read Nodes, this is the first sign that a starting pod has lost its node.
-            is_tainted = target.get("reason") == "DeletionByTaintManager" and not condition_of(pod, "ContainersReady")
-            node = node_of(pod) if is_short or is_tainted or is_out_of_reach(pod) else ""
+            is_starting = not objects.condition_of(pod, "ContainersReady")
+            is_tainted = is_starting and target.get("reason") == "DeletionByTaintManager"
+            node = objects.node_of(pod) if is_short or is_tainted or objects.is_out_of_reach(pod) else ""
             return Trouble(reason=reason, message=_line(pod["metadata"]["name"], message), node=node)
     return None
 
@@ -142,9 +134,9 @@ def removal(pods: Sequence[Manifest]) -> Trouble | None:
 def unreachable_node_trouble(pods: Sequence[Manifest]) -> Trouble | None:
     """The first pod whose node does not respond."""
     for pod in pods:
-        if is_active(pod) and is_out_of_reach(pod):
-            message = _line(pod["metadata"]["name"], f"node {node_of(pod)} does not respond")
-            return Trouble(reason=NODE_NOT_READY, message=message, node=node_of(pod))
+        if objects.is_active(pod) and objects.is_out_of_reach(pod):
+            message = _line(pod["metadata"]["name"], f"node {objects.node_of(pod)} does not respond")
+            return Trouble(reason=NODE_NOT_READY, message=message, node=objects.node_of(pod))
     return None
 
 
@@ -156,7 +148,7 @@ def stopping_message(pods: Sequence[Manifest]) -> str:
 
 def on_nodes(pods: Sequence[Manifest]) -> str:
     """The end of a sentence that says where pods are. Empty if they have no node."""
-    nodes = sorted({node for pod in pods if (node := node_of(pod))})
+    nodes = sorted({node for pod in pods if (node := objects.node_of(pod))})
     return f" on node {one_line(', '.join(nodes))}" if nodes else ""
 
 
@@ -179,7 +171,7 @@ def _pod_trouble(pod: Manifest) -> Trouble | None:
         return lost
     name, status = _name_and_node(pod), pod.get("status") or {}
     for container in _containers(pod):
-        end, last = state_of(container, "terminated"), state_of(container, "terminated", last=True)
+        end, last = objects.state_of(container, "terminated"), objects.state_of(container, "terminated", last=True)
         if problem := _waiting_trouble(name, container):
             return problem
         if end.get("exitCode"):
@@ -187,9 +179,9 @@ def _pod_trouble(pod: Manifest) -> Trouble | None:
         is_loading = container.get("started") is False and "running" in (container.get("state") or {})
         if is_loading and last.get("exitCode"):
             return Trouble(reason="Restarting", message=f"pod {name}: starts again after {_end(last)}")
-    if phase_of(pod) == "Failed":
+    if objects.phase_of(pod) == "Failed":
         message = _line(name, status.get("message") or "failed")
-        return Trouble(reason=status.get("reason") or "Failed", message=message, node=node_of(pod))
+        return Trouble(reason=status.get("reason") or "Failed", message=message, node=objects.node_of(pod))
     if not (refusal := _scheduler_refusal(pod)):
         return None
     reason = refusal.get("reason") or "Unschedulable"
@@ -198,14 +190,14 @@ def _pod_trouble(pod: Manifest) -> Trouble | None:
 
 
 def _name_and_node(pod: Manifest) -> str:
-    return str(pod["metadata"]["name"]) + (f" on node {node}" if (node := node_of(pod)) else "")
+    return str(pod["metadata"]["name"]) + (f" on node {node}" if (node := objects.node_of(pod)) else "")
 
 
 def _waiting_trouble(name: str, container: Manifest) -> Trouble | None:
-    if not (waiting := state_of(container, "waiting")) or _is_being_prepared(container):
+    if not (waiting := objects.state_of(container, "waiting")) or _is_being_prepared(container):
         return None
     reason = waiting.get("reason") or "Waiting"
-    if reason == "CrashLoopBackOff" and (last := state_of(container, "terminated", last=True)):
+    if reason == "CrashLoopBackOff" and (last := objects.state_of(container, "terminated", last=True)):
         return Trouble(reason=reason, message=f"pod {name}: {_end(last)}")
     message = waiting.get("message") or reason
     if reason in ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"):
@@ -219,13 +211,13 @@ def scheduler_message(pod: Manifest) -> str:
 
 
 def _scheduler_refusal(pod: Manifest) -> Manifest:
-    condition = any_condition(pod, "PodScheduled")
-    return condition if condition.get("status") == "False" and phase_of(pod) == "Pending" else {}
+    condition = objects.any_condition(pod, "PodScheduled")
+    return condition if condition.get("status") == "False" and objects.phase_of(pod) == "Pending" else {}
 
 
 def _termination_trouble(pod: Manifest, end: Manifest) -> Trouble:
     reason = end.get("reason") or "Error"
-    return Trouble(reason=reason, message=f"pod {_name_and_node(pod)}: {_end(end)}", node=node_of(pod))
+    return Trouble(reason=reason, message=f"pod {_name_and_node(pod)}: {_end(end)}", node=objects.node_of(pod))
 
 
 def _end(end: Manifest) -> str:
@@ -240,7 +232,7 @@ def _end(end: Manifest) -> str:
 
 
 def _failed_containers(pod: Manifest) -> list[Manifest]:
-    return [end for container in _containers(pod) if (end := state_of(container, "terminated")).get("exitCode")]
+    return [end for container in _containers(pod) if (end := objects.state_of(container, "terminated")).get("exitCode")]
 
 
 def _containers(pod: Manifest) -> Iterator[Manifest]:
@@ -250,7 +242,7 @@ def _containers(pod: Manifest) -> Iterator[Manifest]:
 
 
 def _is_being_prepared(container: Manifest) -> bool:
-    return state_of(container, "waiting").get("reason") in _TRANSIENT_REASONS
+    return objects.state_of(container, "waiting").get("reason") in _TRANSIENT_REASONS
 
 
 def _line(name: str, message: str, kind: str = "pod") -> str:

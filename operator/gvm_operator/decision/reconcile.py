@@ -34,7 +34,8 @@ from gvm_operator.decision.acceptance import (
 from gvm_operator.decision.actions import ReconcileResult
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.health import with_health
-from gvm_operator.decision.observed import Observed, is_leaving
+from gvm_operator.decision.objects import is_leaving
+from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.own_namespace import objection
 from gvm_operator.decision.queueing import admission, quota
 from gvm_operator.decision.queueing.request import Request

@@ -12,7 +12,8 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_operator.decision import conditions
 from gvm_operator.decision.actions import Action, Delete, Patch
 from gvm_operator.decision.adoption import owner_reference
-from gvm_operator.decision.observed import Manifest, Observed, condition_of, is_active, is_finished, is_leaving, role_of
+from gvm_operator.decision.objects import condition_of, is_active, is_finished, is_leaving, role_of
+from gvm_operator.decision.observed import Manifest, Observed
 
 TIME_TO_LIVE = "ttlSecondsAfterFinished"
 SECONDS = 30

@@ -15,22 +15,9 @@ from gvm_api.status import CopiedModels, JobStatus
 from gvm_operator.children import model_copy, placement
 from gvm_operator.children.model_copy import MODELS_LABEL, TEMPLATE_LABEL
 from gvm_operator.children.site import Site
-from gvm_operator.decision import chains, conditions
+from gvm_operator.decision import chains, conditions, objects
 from gvm_operator.decision.conditions import ConditionState, met, troubled, unmet
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    condition_of,
-    end_of,
-    is_active,
-    is_finished,
-    is_leaving,
-    is_running,
-    phase_of,
-    read_status,
-    role_of,
-    volume_name,
-)
+from gvm_operator.decision.observed import Manifest, Observed, read_status, volume_name
 from gvm_operator.decision.reasons import failure, fatal_trouble, termination_message, trouble
 
 WAITING, COPYING = "WaitingForJob", "Copying"
@@ -72,18 +59,19 @@ def next_step(observed: Observed, job: GVMTrainingJob, site: Site) -> Step | Non
     existing = next(iter(observed.copy_jobs), None)
     if not model_copy.models_of(job) or _are_copied(observed, job):
         return None
-    pods = [pod for pod in observed.own_pods if role_of(pod) == names.MODEL_COPY]
+    pods = [pod for pod in observed.own_pods if objects.role_of(pod) == names.MODEL_COPY]
     current = [pod for pod in pods if pod["metadata"]["labels"].get(MODELS_LABEL) == model_copy.models_label(job)]
     if existing is None or not _has_volume(observed, job):
         current = []
     if success := _success(job, current):
         return success
-    if any(is_running(pod) and not is_leaving(pod) for pod in current) and not _is_over(existing, current):
+    is_copying = any(objects.is_running(pod) and not objects.is_leaving(pod) for pod in current)
+    if is_copying and not _is_over(existing, current):
         return Step(verdict=_progress(observed, job, current))
     wanted, obstacle = _wanted(observed, job, site)
     verdict = obstacle or _progress(observed, job, [])
     if existing is None:  # the pod of a deleted Job may still write
-        return Step(verdict=verdict, create=None if any(map(is_active, pods)) else wanted)
+        return Step(verdict=verdict, create=None if any(map(objects.is_active, pods)) else wanted)
     if wanted is None or _template(existing) != _template(wanted):  # e.g. the path was edited
         return Step(verdict=verdict, delete=(existing,))
     if obstacle is not None:  # the Job only looks for earlier copies
@@ -93,7 +81,7 @@ def next_step(observed: Observed, job: GVMTrainingJob, site: Site) -> Step | Non
 
 def _success(job: GVMTrainingJob, pods: list[Manifest]) -> Step | None:
     for pod in pods:
-        result = str((end_of(pod, names.LEARNER) or {}).get("message") or "")
+        result = str((objects.end_of(pod, names.LEARNER) or {}).get("message") or "")
         if result.startswith(env.SUCCEEDED):
             copied = _copies(job)
             message = f"copied {' and '.join(copied.paths)} to {copied.volume}: {result.removeprefix(env.SUCCEEDED)}"
@@ -140,14 +128,14 @@ def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manife
             obstacle = _verdict(SOURCE_UNUSABLE, str(error), troubled)
     # A job that is created again, as by gvm resume, has its copies even if the other jobs are gone.
     claim = placement.claim_in(placement.run_volume(job))
-    may_have_copies = not claim or phase_of(observed.claim(claim) or {}) == "Bound"
+    may_have_copies = not claim or objects.phase_of(observed.claim(claim) or {}) == "Bound"
     return model_copy.copy_job(job, site, {}) if may_have_copies else None, obstacle
 
 
 def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | ConditionState:
     """The named job if its model can be copied, and otherwise the reason."""
     manifest = observed.jobs.get(name)
-    if manifest is None or is_leaving(manifest):
+    if manifest is None or objects.is_leaving(manifest):
         namespace = observed.job["metadata"]["namespace"]
         return _verdict(WAITING, f"{field}: waiting for job {name}, which does not exist in namespace {namespace}")
     for reason, find in ((SOURCE_FAILED, chains.ended_source), (SOURCE_UNUSABLE, chains.refused_source)):
@@ -171,15 +159,16 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Condi
 
 def _is_over(existing: Manifest | None, pods: list[Manifest]) -> bool:
     """Whether the Job has ended, or the copy has been refused while a sidecar keeps its pod running."""
-    return (existing is not None and is_finished(existing)) or termination_message(pods, env.INVALID_INPUT) is not None
+    is_refused = termination_message(pods, env.INVALID_INPUT) is not None
+    return is_refused or (existing is not None and objects.is_finished(existing))
 
 
 def _failure(observed: Observed, job: GVMTrainingJob, existing: Manifest, pods: list[Manifest]) -> Step | None:
     if fatal := fatal_trouble(pods):
         return Step(verdict=_verdict(fatal.reason, fatal.message), has_failed=True)
-    if (failed := condition_of(existing, "Failed")) is None:
+    if (failed := objects.condition_of(existing, "Failed")) is None:
         # If the pod of a Job that is complete was deleted, its result is lost.
-        is_lost = is_finished(existing) and not pods
+        is_lost = objects.is_finished(existing) and not pods
         return Step(verdict=_progress(observed, job, []), delete=(existing,)) if is_lost else None
     if failed.get("reason") == "DeadlineExceeded":
         limit = f"runPolicy.startupDeadlineSeconds ({job.spec.run_policy.startup_deadline_seconds})"
@@ -190,7 +179,7 @@ def _failure(observed: Observed, job: GVMTrainingJob, existing: Manifest, pods: 
 
 
 def _progress(observed: Observed, job: GVMTrainingJob, pods: list[Manifest]) -> ConditionState:
-    if problem := trouble([pod for pod in pods if not is_leaving(pod)], observed.now):
+    if problem := trouble([pod for pod in pods if not objects.is_leaving(pod)], observed.now):
         return _verdict(problem.reason, problem.message, troubled)
     if observed.uncreated:
         return _verdict("FailedCreate", observed.uncreated, troubled)

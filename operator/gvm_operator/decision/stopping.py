@@ -8,7 +8,8 @@ from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_operator.decision import chains, job_status, kept_claim
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import SETTLE, Action, Delete, ReconcileResult, deletions
-from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, time_of
+from gvm_operator.decision.objects import is_active, is_finished, time_of
+from gvm_operator.decision.observed import Manifest, Observed
 
 
 def suspend(observed: Observed, acceptance: Acceptance, *, waiting: str = "") -> ReconcileResult:

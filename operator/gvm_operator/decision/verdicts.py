@@ -11,24 +11,12 @@ from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import conditions, nodes, reasons, reports
+from gvm_operator.decision import conditions, nodes, objects, reasons, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.conditions import ConditionState, met, troubled, unmet
 from gvm_operator.decision.failures import failure_of, silence
 from gvm_operator.decision.gang import Gang
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    end_of,
-    is_active,
-    is_leaving,
-    is_out_of_reach,
-    is_placed,
-    is_ready,
-    phase_of,
-    runs,
-    stamp,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 
 FINISHED = "Finished"
 """Reason why a learner is not running: its processes have ended successfully, and its last report is being read."""
@@ -62,7 +50,7 @@ def ready_verdict(observed: Observed, job: GVMTrainingJob, condition: str, count
         return troubled(condition, problem.reason, problem.message)
     uncreated = reasons.creation_trouble(observed.of_role("Deployment", role))
     follows_learner = role in followers(job, observed.access_modes)
-    if follows_learner and not uncreated and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
+    if follows_learner and not uncreated and not any(map(objects.is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
         return unmet(condition, "Starting", message)
     if problem := reasons.trouble(pods, observed.now) or uncreated:
@@ -72,7 +60,7 @@ def ready_verdict(observed: Observed, job: GVMTrainingJob, condition: str, count
 
 def _starting_nodes_text(pods: Sequence[Manifest]) -> str:
     """Names the nodes of pods that have not started, because nothing else may show that such a node is dead."""
-    where = reasons.on_nodes([pod for pod in pods if phase_of(pod) == "Pending"])
+    where = reasons.on_nodes([pod for pod in pods if objects.phase_of(pod) == "Pending"])
     return f", starting{where}" if where else ""
 
 
@@ -82,8 +70,8 @@ def _unready_pods(observed: Observed, role: str) -> list[Manifest]:
     Kubernetes keeps evicted pods for days.
     """
     pods = observed.pods_of(role)
-    newest = max((_created_at(pod) for pod in pods if is_ready(pod)), default="")
-    return [pod for pod in pods if not is_ready(pod) and (is_active(pod) or _created_at(pod) >= newest)]
+    newest = max((_created_at(pod) for pod in pods if objects.is_ready(pod)), default="")
+    return [pod for pod in pods if not objects.is_ready(pod) and (objects.is_active(pod) or _created_at(pod) >= newest)]
 
 
 def _created_at(pod: Manifest) -> str:
@@ -98,7 +86,7 @@ def unreachable_verdict(observed: Observed, learner: Gang) -> ConditionState | N
         return None
     waiting = progress.waiting
     # Without the duration, which would change the message, and write the status, every time.
-    since = stamp(datetime.fromtimestamp(waiting.since, UTC))
+    since = objects.stamp(datetime.fromtimestamp(waiting.since, UTC))
     host = urlsplit(waiting.target).hostname
     named = [pod for pod in observed.pods_of(names.ROLLOUT) if host and pod["status"].get("podIP") == host]
     target = f"pod {named[0]['metadata']['name']} ({waiting.target})" if named else waiting.target
@@ -124,7 +112,7 @@ def learner_verdict(
     # ready, but can then lose some and continue.
     servers_ready = roles[names.ROLLOUT].ready > 0 and roles[names.ALLOCATOR].ready > 0
     may_run = servers_ready or conditions.is_true(observed.status.conditions, conditions.LEARNER_RUNNING)
-    num_running = sum(is_active(pod) and runs(pod, names.LEARNER) and not is_out_of_reach(pod) for pod in pods)
+    num_running = sum(map(objects.has_running_learner, pods))
     if silent := silence(observed, job, learner.attempt):
         seconds = job.spec.run_policy.restart_after_silence_seconds
         restart = (
@@ -145,7 +133,7 @@ def learner_verdict(
     if observed.uncreated:
         return troubled(kind, "FailedCreate", observed.uncreated)
     # Kubernetes sets the Job's condition seconds later, or not while another container runs.
-    if any(phase_of(pod) == "Succeeded" or end_of(pod, names.LEARNER) for pod in pods):
+    if any(objects.phase_of(pod) == "Succeeded" or objects.end_of(pod, names.LEARNER) for pod in pods):
         return unmet(kind, FINISHED, "reading the final results")
     cause = failure_of(observed, learner.attempt - 1)
     previous_failure = f"; the attempt before ended with {cause.message}" if cause else ""
@@ -173,7 +161,7 @@ def _running_verdict(progress: Progress | None, progress_error: str) -> Conditio
 
 def created_verdicts(observed: Observed) -> list[ConditionState]:
     """The Created condition, which only exists once an object was missing. `with_refusals` may set it to False."""
-    for claim in filter(is_leaving, observed.of_kind("PersistentVolumeClaim")):
+    for claim in filter(objects.is_leaving, observed.of_kind("PersistentVolumeClaim")):
         message = (
             f"somebody deleted PersistentVolumeClaim {claim['metadata']['name']}; copy its checkpoints now, because it "
             "goes when no pod uses it any more, and the run then starts from the beginning"

@@ -17,7 +17,7 @@ from gvm_operator.children.labels import (
     SETTINGS_ANNOTATION,
     UID_LABEL,
 )
-from gvm_operator.decision.observed import attempt_of, job_uid_in
+from gvm_operator.decision.objects import attempt_of, job_uid_in
 
 JobKey = tuple[str, str]
 """Namespace and name of a job."""

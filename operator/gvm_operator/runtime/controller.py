@@ -25,17 +25,8 @@ from gvm_operator.clients.progress import ProgressReader
 from gvm_operator.decision import chains, reports
 from gvm_operator.decision.acceptance import is_managed
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import (
-    CLAIM,
-    Manifest,
-    Observed,
-    Reference,
-    condition_of,
-    is_leaving,
-    read_status,
-    runs,
-    stop_message,
-)
+from gvm_operator.decision.objects import condition_of, is_leaving, runs
+from gvm_operator.decision.observed import CLAIM, Manifest, Observed, Reference, read_status, stop_message
 from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import must_be_current, references, with_referenced
 from gvm_operator.runtime import diagnosis

@@ -8,16 +8,8 @@ from functools import cache
 
 from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_operator.decision import claims, nodes
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    condition_of,
-    is_active,
-    is_placed,
-    node_of,
-    role_of,
-    time_of,
-)
+from gvm_operator.decision.objects import condition_of, is_active, is_placed, node_of, role_of, time_of
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.reasons import prepared_since, refused_pods, with_event_reason
 
 logger = logging.getLogger(__name__)

@@ -13,7 +13,8 @@ from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_operator.decision import events, job_status
 from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, ReconcileResult, Refusal, makes_pods
 from gvm_operator.decision.adoption import owner_reference
-from gvm_operator.decision.observed import Observed, job_uid_in
+from gvm_operator.decision.objects import job_uid_in
+from gvm_operator.decision.observed import Observed
 
 logger = logging.getLogger(__name__)
 

@@ -12,7 +12,8 @@ from gvm_api.status import COLLAPSED, TERMINAL, JobStatus, Phase
 from gvm_metrics.operator import OPERATOR
 from gvm_metrics.registry import Registry
 from gvm_operator.decision import conditions
-from gvm_operator.decision.observed import Manifest, time_of
+from gvm_operator.decision.objects import time_of
+from gvm_operator.decision.observed import Manifest
 from gvm_operator.decision.reasons import SILENT
 from gvm_operator.runtime.cache import JobKey
 

@@ -10,7 +10,8 @@ from gvm_operator.children.queue_labels import QUEUE_LABEL, TIME_LIMIT_LABEL, qu
 from gvm_operator.children.workload import ADMITTED, REQUEST_LABEL
 from gvm_operator.decision.acceptance import INVALID_QUEUE, INVALID_SPEC, Acceptance, with_warnings
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import Manifest, Observed, is_leaving
+from gvm_operator.decision.objects import is_leaving
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import priority
 from gvm_operator.decision.queueing.request import Request, request_of
 from gvm_operator.decision.queueing.state import WorkloadState

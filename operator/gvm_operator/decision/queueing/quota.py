@@ -18,7 +18,8 @@ from gvm_operator.decision import conditions, stopping
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Action, Create, Delete, Patch, ReconcileResult, deletions
 from gvm_operator.decision.conditions import ConditionState, met, unmet
-from gvm_operator.decision.observed import Manifest, Observed, is_ready, phase_of, role_of
+from gvm_operator.decision.objects import is_ready, phase_of, role_of
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import admission, priority, readmission
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState

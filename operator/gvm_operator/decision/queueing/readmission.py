@@ -12,7 +12,8 @@ from gvm_operator.children import queue_labels
 from gvm_operator.children.placement import followers
 from gvm_operator.decision import nodes
 from gvm_operator.decision.deadlines import readmission_at
-from gvm_operator.decision.observed import Observed, any_condition, is_placed, role_of
+from gvm_operator.decision.objects import any_condition, is_placed, role_of
+from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState
 

@@ -8,7 +8,8 @@ from typing import Self
 from gvm_api import names
 from gvm_operator.children.queue_labels import label_of
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision.observed import Manifest, Observed, Reference, any_condition, time_of
+from gvm_operator.decision.objects import any_condition, time_of
+from gvm_operator.decision.observed import Manifest, Observed, Reference
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from cluster_in_memory import FakeOperator, new_pod
 from job_lives import start
 
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision.observed import stamp
+from gvm_operator.decision.objects import stamp
 from gvm_operator.runtime.diagnosis import Diagnosis
 
 WAITING = "Waiting for a volume to be created by the external provisioner 'ebs.csi.aws.com'"

@@ -28,7 +28,7 @@ from gvm_api import env
 from gvm_api.progress import Progress
 from gvm_api.status import JobStatus
 from gvm_operator.children.defaults import JobDefaults
-from gvm_operator.decision.observed import is_ready, phase_of, role_of
+from gvm_operator.decision.objects import is_ready, phase_of, role_of
 from gvm_operator.decision.reconcile import desired
 
 TERMINAL = ("Succeeded", "Failed")

@@ -7,7 +7,7 @@ from cluster_in_memory import FakeOperator, new_pod
 from job_lives import fail_gang, start, told
 
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision.observed import stamp
+from gvm_operator.decision.objects import stamp
 from gvm_operator.runtime.execution import carry_out
 
 
