@@ -9,8 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import httpx
-
 from gvm_api.spec import DataSpec
 from gvm_tasks.prompts.cells import Row
 from gvm_tasks.prompts.files.arrow import batch_rows, with_label_names
@@ -99,5 +97,5 @@ def _configs_to_choose_from(data: DataSpec) -> list[str]:
     try:
         configs: list[str] = get_dataset_config_names(data.path)
         return [] if (data.config or get_dataset_default_config_name(data.path)) in configs else configs
-    except OSError, ValueError, httpx.HTTPError:  # the caller reports why the data set cannot be read
+    except Exception:  # noqa: BLE001 - the caller reports why the data set cannot be read
         return []

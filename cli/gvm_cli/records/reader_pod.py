@@ -53,7 +53,7 @@ def as_operator_would_run(job: GVMTrainingJob, session: ClusterSession) -> tuple
         answer = None  # with its own image, it needs neither the operator nor access to jobs
     for condition in answer["status"].get("conditions", ()) if answer else ():
         if condition["reason"] == INVALID_JOB_DEFAULTS and condition.get("message"):
-            raise ClusterFilesError(f"the operator's defaults are invalid ({condition['message']})")
+            raise ClusterFilesError(condition["message"])
     images = Images(allocator=job.spec.allocator.image) if job.spec.allocator.image else images_of(answer or {})
     if images is None:
         raise ClusterFilesError(

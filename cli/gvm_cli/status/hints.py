@@ -34,10 +34,7 @@ _HINTS = {
         "Secret in imagePullSecrets must exist in namespace {namespace}; {how}",
     ),
     **dict.fromkeys(("Error", "Silent"), f"read its log: {_LOGS}"),
-    **dict.fromkeys(
-        ("CrashLoopBackOff", "Restarting"),
-        f"if it was {_OOM_KILLED}, raise spec.{{role}}.resources.limits.memory; else read its log: {_LOGS} --previous",
-    ),
+    **dict.fromkeys(("CrashLoopBackOff", "Restarting"), f"read its log: {_LOGS} --previous"),
     **dict.fromkeys(
         ("FailedMount", "CreateContainerConfigError"),
         "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
@@ -109,18 +106,18 @@ def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
 
 
 def _ran_out_of_memory(condition: Condition, status: JobStatus) -> bool:
-    """Whether that lies behind another reason. Only the learner's last end is recorded in the status."""
+    """Whether that lies behind another reason. The status records a learner's end, and quotes that of others."""
     failure = status.last_failure
     ended = (failure.attempt, failure.reason) if failure else None
     if condition.reason == "BackoffLimitExceeded":
         return ended == (status.restarts, _OOM_KILLED)
-    is_restarting = (condition.type, condition.reason) == (conditions.LEARNER_RUNNING, "Starting")
-    return is_restarting and ended == (status.restarts - 1, _OOM_KILLED)
+    if (condition.type, condition.reason) == (conditions.LEARNER_RUNNING, "Starting"):
+        return ended == (status.restarts - 1, _OOM_KILLED)
+    return condition.type in _ROLES and is_bad(condition) and _OOM_KILLED in condition.message
 
 
 def _placeholders(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[str, Any]:
-    # Of the reasons that are about the whole job, only this one comes from the servers.
-    role = _ROLES.get(condition.type, names.ROLLOUT if condition.reason == "InvalidImageName" else "")
+    role = _ROLES.get(condition.type, "")
     if role == names.ROLLOUT and status.selector.endswith(f"={names.LEARNER}"):  # the servers share its pod
         role = names.LEARNER
     at_fault = role or names.LEARNER

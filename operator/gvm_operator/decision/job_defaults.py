@@ -30,7 +30,7 @@ def refusal(observed: Observed, problem: str) -> Acceptance | None:
     """Why a job that has never started has to wait, if the operator's defaults have a problem."""
     if not problem or observed.status.start_time or observed.pod_controllers:
         return None
-    message = f"the job starts once the operator's chart has valid jobDefaults: {problem}"
+    message = f"no new job starts until the operator's chart has valid jobDefaults: {problem}"
     return Acceptance(job=None, reason=INVALID_JOB_DEFAULTS, message=one_line(message, 1000))
 
 

@@ -72,6 +72,7 @@ def test_a_damaged_tokenizer_gives_way_to_that_of_the_checkpoint_before(tmp_path
         ("kinds/0.12.0-gvm_auto", {}, False),
         ("0.13.0", {}, False),
         ("0.13.0", {"pins": {"hasPlainScale": True}}, True),
+        ("0.14.0", {"pins": {"lossUnit": 8.0}}, True),
     ],
 )
 def test_a_run_of_a_retired_policy_gets_the_unit_of_its_loss(tmp_path: Path, archive, recorded, is_converted) -> None:

@@ -360,9 +360,9 @@ def test_watching_ends_with_exit_2_when_the_job_is_gone(api: Api, kubeconfig: Pa
 HINTS = [
     ("RolloutReady", "ImagePullBackOff", "", "Secret in imagePullSecrets must exist in namespace red"),
     ("RolloutReady", "CrashLoopBackOff", "", "component=rollout --tail=50 --previous"),
-    ("RolloutReady", "CrashLoopBackOff", "", "OOMKilled, raise spec.rollout.resources.limits.memory"),
+    ("RolloutReady", "CrashLoopBackOff", "pod x: OOMKilled, exit code 137", "spec.rollout.resources.limits.memory"),
     ("Failed", "StartupDeadlineExceeded", "", "resources.limits.memory if its pod was OOMKilled"),
-    ("Failed", "InvalidImageName", "", "check spec.rollout.image"),
+    ("ModelsCopied", "InvalidImageName", "", "check spec.learner.image"),
     ("RolloutReady", "Unschedulable", "0/9 nodes: Insufficient nvidia.com/gpu", "lower spec.rollout.resources"),
     ("AllocatorReady", "Unschedulable", "unbound immediate PersistentVolumeClaims", "kubectl describe pvc -n red"),
     ("AllocatorReady", "Unschedulable", 'persistentvolumeclaim "sums-run" not found', "kubectl describe pvc -n red"),

@@ -18,6 +18,8 @@ def with_loss_unit(pins: RunPins, checkpoint: Path, spec: JobSpec, *, response_l
     """The pins of a run that resumes from this intact checkpoint. `response_length` is that of its `Estimator`."""
     file, state = checkpoint / "model" / ModelOrigin.FILE, json.loads((checkpoint / "loop.json").read_bytes())
     recorded = json.loads(file.read_bytes()).get("pins") if file.exists() else None
+    if recorded and "lossUnit" in recorded:  # the pins may be from an earlier checkpoint than the mirror's
+        return pins.model_copy(update={"loss_unit": recorded["lossUnit"]})
     is_retired = found_at(state, "allocator.allocation.policy") in RETIRED_POLICIES
     if not (recorded.get("hasPlainScale") if recorded else is_retired):
         return pins

@@ -207,7 +207,7 @@ def test_defaults_that_keep_a_job_pending(cluster, operator):
 def test_invalid_defaults_hold_a_new_job_and_leave_a_started_one_its_own(cluster, operator):
     configure(operator, job_defaults_problem="jobDefaults.env: wrong")
     cluster.apply(new_job())
-    says(operator, "starts once the operator's chart has valid jobDefaults: jobDefaults.env: wrong")
+    says(operator, "starts until the operator's chart has valid jobDefaults: jobDefaults.env: wrong")
     assert list(cluster.objects) == [JOB]
     cluster.wait(10_000)
     configure(operator, job_defaults_problem="", job_defaults=JobDefaults(node_selector={"pool": "a"}))
