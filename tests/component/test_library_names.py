@@ -78,6 +78,7 @@ IN_RELEASES = {
 """The modules that we only use in some releases of vLLM."""
 OF_PYTHON = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "__func__", "errno"}
 IN_MODEL_FILES = {"auto_map", "quantization_config"}
+OF_TENSORS = {"_base"}  # written in C, so no source defines it; the tests of the plan read it
 SET_BY_US = {"_loaded_values", "_snapshot_data", "_utf8", "video_processor"}
 ON_LIBRARIES = re.compile(r"gvm_trainer/(engine|export|weight_sync)/|gvm_tasks/images/|gvm_vllm/|gvm_trl/")
 """The code in which `getattr` and `hasattr` look at libraries' objects. Elsewhere those are mostly the user's."""
@@ -161,7 +162,7 @@ def test_every_such_name_in_our_source_is_listed() -> None:
     listed = {name for module, names in NAMES.items() for name in (*module.split("."), *names.split())}
     found = foreign_names({str(file): file.read_text() for file in ROOT.glob("*/gvm_*/**/*.py")})
     assert "_WORLD_GROUP" in found
-    assert found - listed - OF_PYTHON - IN_MODEL_FILES - SET_BY_US == set()
+    assert found - listed - OF_PYTHON - OF_TENSORS - IN_MODEL_FILES - SET_BY_US == set()
 
 
 def test_names_are_found_however_they_are_used() -> None:
