@@ -33,8 +33,9 @@ def colocated(report: Manifest, folder: Path) -> None:
         assert workloads(NAME) == [f"deployment/{NAME}-allocator"]
         assert "rank 0 was ended by SIGKILL" in kill(1, "gvm_trainer")
         until(lambda: has_ended(NAME), 900, "the job to end")
-        assert [status(NAME)[key] for key in ("phase", "restarts", "iteration")] == ["Succeeded", 2, ITERATIONS]
-        assert status(NAME)["progress"]["sft"]["step"] == SFT_STEPS, status(NAME)
+        final = status(NAME)
+        assert (final["phase"], final["restarts"]) == ("Succeeded", 2), final
+        assert (final["progress"]["iteration"], final["progress"]["sft"]["step"]) == (ITERATIONS, SFT_STEPS), final
         kubectl("delete", "gvmjob", NAME, "--cascade=foreground", "--timeout=120s")
 
 
@@ -44,7 +45,8 @@ def kill(attempt: int, module: str) -> str:
     def is_ready() -> bool:
         now = status(NAME)
         assert now.get("phase") != "Failed", now
-        return now.get("restarts") == attempt and now["rollout"]["ready"] == 1
+        ready = {role["name"]: role["ready"] for role in now.get("roles", ())}
+        return now.get("restarts") == attempt and ready.get("rollout") == 1
 
     until(is_ready, 900, f"the server of attempt {attempt}")
     checkpoint = f"iteration-{attempt + 1:06}"
