@@ -196,8 +196,9 @@ def freeze_the_learner(report: Manifest) -> None:
     assert condition("Ready")["status"] == "False", status()
     metric = f'gvm_job_learner_silent{{job="arithmetic",namespace="{NAMESPACE}"}} 1.0'
     until(lambda: metric in operator_metrics(), 20, "the silence in the operator's metrics")
-    assert "restartAfterSilenceSeconds" in gvm("status", "arithmetic")
+    assert f"after {SILENT_SECONDS} s it restarts" in " ".join(gvm("status", "arithmetic").split())
     until(lambda: status()["restarts"] == before["restarts"] + 1, 300, "the restart")
+    assert "restartAfterSilenceSeconds" in status()["lastFailure"]["message"], status()
     until_running()
     assert condition("Ready")["status"] == "True", status()
     report["frozen_learner_seconds"] = round(time.perf_counter() - begun, 1)

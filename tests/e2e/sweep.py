@@ -19,7 +19,7 @@ def sweep(report: Manifest, folder: Path) -> None:
     submit, apply, compare, follow, delete, export, serve, ask, clean_up = (Shell(folder, block) for block in BLOCKS)
     with only_read_write_once("sweep", "lr-", "adapter-", "student-", "my-model"):
         with step("gvm submit", report):
-            assert all(submit.output.count(name) == 2 for name in SWEEP), submit.output
+            assert all(f"{name} created" in submit.output and f"\n{name} " in submit.output for name in SWEEP)
             assert "adapter" in apply.output
             until(lambda: condition("ModelsCopied", "adapter").get("reason") == "WaitingForJob", 60, "the reason")
             assert "persistentvolumeclaim/adapter-run" not in names("pvc")
