@@ -9,7 +9,7 @@ from pathlib import Path
 import typer
 
 from gvm_api import resolved
-from gvm_api.errors import SpecError, SpecProblem
+from gvm_api.errors import SpecError, SpecProblem, missing_package
 from gvm_api.spec import JobSpec, PodSpec
 from gvm_checks.compilers import flashinfer_problem, triton_problem
 from gvm_checks.local_gpus import DRIVER, VARIABLE, detect_gpus
@@ -21,11 +21,6 @@ def bundled_folder(name: str) -> Path:
     """The repository's folder `examples` or `requirements`: the wheel's copy, or the folder itself in a clone."""
     package = Path(__file__).parent
     return package / "bundled" / name if (package / "bundled").is_dir() else package.parents[1] / name
-
-
-def missing_package(name: str) -> SpecError:
-    """What to do if a package, or the one that contains a module, is not installed."""
-    return SpecError("", f"the Python package {name.partition('.')[0]} is not installed", "run gvm setup")
 
 
 def vllm_needs_gpu() -> bool:

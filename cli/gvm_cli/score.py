@@ -10,12 +10,12 @@ from typing import Annotated, Literal
 import typer
 from pydantic import ValidationError
 
+from gvm_api.errors import missing_package
 from gvm_api.load import InvalidJobError, load_with_warnings, spec_error
 from gvm_api.spec import RewardSpec
 from gvm_api.text import read_lines
 from gvm_checks.dry_run.starting import learner_variables
 from gvm_cli.job_argument import Overrides
-from gvm_cli.packages import missing_package
 from gvm_cli.terminal import fail, tell
 
 

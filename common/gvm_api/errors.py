@@ -96,3 +96,8 @@ class InvalidJobError(ValueError):
 
 class RetiredError(InvalidJobError):
     """The job has retired fields or values, with which it can only continue a run."""
+
+
+def missing_package(name: str) -> SpecError:
+    """What to do if a package, or the one that contains a module, is not installed."""
+    return SpecError("", f"the Python package {name.partition('.')[0]} is not installed", "run gvm setup")

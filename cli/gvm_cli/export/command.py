@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from gvm_api import names
+from gvm_api.errors import missing_package
 from gvm_api.job_models import COPIES, RUN_DIR, JobModel
 from gvm_api.outages.policy import OutageError
 from gvm_api.spec import GVMTrainingJob, JobSpec
@@ -15,7 +16,6 @@ from gvm_cli.export.base import Base, check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
-from gvm_cli.packages import missing_package
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.run import open_run
 from gvm_cli.terminal import exit_on_problems, fail, printable, warn

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from gvm_api.errors import missing_package
 from gvm_api.spec import DatasetSpec, EvaluationDataset
 from gvm_api.wording import counted, quoted
 from gvm_checks.dry_run.task.sample import Task
@@ -17,7 +18,6 @@ from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataOptions, 
 from gvm_cli.init.prompt import with_line_breaks
 from gvm_cli.init.table import Table
 from gvm_cli.init.task import read_task
-from gvm_cli.packages import missing_package
 from gvm_tasks.prompts.evaluation_sets import placeholder_answer
 from gvm_tasks.prompts.file_checks import is_here
 from gvm_tasks.prompts.job_problems import evaluation_problems

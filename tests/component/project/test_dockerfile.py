@@ -5,6 +5,8 @@ users, shared layers and version of the Dockerfile's stages.
 """
 
 import re
+import subprocess
+import sys
 import tomllib
 from importlib.metadata import packages_distributions
 from pathlib import Path
@@ -238,3 +240,12 @@ def test_an_image_has_what_its_role_imports(package: str, lists: tuple[str, ...]
     assert not {
         name for name, distributions in providers.items() if pinned.isdisjoint(map(canonicalize_name, distributions))
     }
+
+
+def test_the_trainers_image_has_all_that_an_export_to_a_claim_imports() -> None:
+    present = {*map(canonicalize_name, pins(*IMAGES["trainer"])), "gvm-operator"}
+    owners = packages_distributions()
+    absent = [module for module in owners if present.isdisjoint(map(canonicalize_name, owners[module]))]
+    assert "vllm" in absent
+    code = f"import sys; sys.modules.update(dict.fromkeys({absent})); from gvm_cli.main import load; load('export')"
+    subprocess.run([sys.executable, "-c", code], check=True, timeout=120)
