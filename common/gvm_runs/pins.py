@@ -15,8 +15,8 @@ class RunPins(Contract):
     """The commit of each data set from the hub, by its ID."""
     left_out: tuple[int, ...] | None = UNSET
     """`Problem.gist` of the questions that are kept out of training. Unset: those of the evaluation sets."""
-    markers: tuple[str, ...] | None = None
-    """The words, such as "proof", that may count as an empty answer. None: all that the data shows to be such."""
+    answer_words: tuple[str, ...] | None = ()
+    """Words, such as "proof", that look like marks of a missing answer but count as answers. None: all so far."""
     loss_unit: float = 1.0
     """With gvm_auto, the loss is divided by this. Adam's moments, `maxGradNorm` and `adamEpsilon` refer to it."""
 

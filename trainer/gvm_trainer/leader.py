@@ -66,9 +66,10 @@ async def lead(
     sets = decided_sets(held_out)
     job = with_value(job, "spec.evaluation.datasets", sets)
     spec = fitted(job.spec, largest_draw(job.spec, training.sizes))
-    if pins.markers is None:
+    if pins.answer_words is None:
         parts = [part for prompts in (training, *held_out.values()) for part in by_source(prompts)]
-        pins = pins.model_copy(update={"markers": tuple(sorted({w for part in parts for w in part.problems.markers}))})
+        words = {word for part in parts for word in part.problems.answer_words}
+        pins = pins.model_copy(update={"answer_words": tuple(sorted(words))})
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples, sets=sets)  # creates the directory
     wake: Wake = None
     if room and room.sleeping:

@@ -9,5 +9,5 @@ def current_pins(origin: dict[str, Any]) -> dict[str, Any]:
     """The fields of the pins, given gvm_checkpoint.json, which is empty before release 0.6.0."""
     date = found_at(origin, "conventions.templateDate")
     pins = origin.get("pins") or {"templateDate": date, "leftOut": ()}  # only rows from holdOut were kept out
-    # Up to 0.13.0, every word was an answer. The first checkpoints of format 13 do not say which are not.
-    return {"markers": None if pins.get("omitsMarkers") else (), **pins}
+    # Up to 0.13.0, every word was an answer. The first checkpoints of format 13 say if any is not.
+    return {"answerWords": () if pins.get("omitsMarkers") or pins.get("markers") else None, **pins}

@@ -125,8 +125,8 @@ def _note_markers(problems: Problems, spec: JobSpec, pins: RunPins, dataset: Dat
     deciding = next(part for part in spec.reward.resolved_parts if part.name == names[0])
     if deciding.needs_answer and problems.data.answer_field:
         problems.note_markers(dataset.system_prompt)
-        if pins.markers is not None:
-            problems.markers &= frozenset(pins.markers)
+        problems.answer_words = problems.markers if pins.answer_words is None else frozenset(pins.answer_words)
+        problems.markers -= problems.answer_words
     else:
         problems.markers = frozenset()
 

@@ -104,6 +104,8 @@ class Problems:
     """Whether rows with an empty answer are used, because the job does not train on rewards."""
     markers: frozenset[str] = frozenset()
     """Words that count as an empty answer. See `note_markers`."""
+    answer_words: frozenset[str] = frozenset()
+    """Words that would be `markers`, if the run had not pinned them as answers."""
     chosen: Sequence[int] | None = None
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
@@ -173,7 +175,7 @@ class Problems:
         self.markers = find_markers(
             ((number, answer) for number, answer in answers if answer is not None),
             lambda number: f"{system_prompt or ''}\n{unmarked.wording(number)}",
-            self.markers,
+            self.markers | self.answer_words,
         )
 
     def wording(self, number: int) -> str:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from gvm_api.errors import refusals
 from gvm_api.spec import JobSpec
 from gvm_runs.inputs import pins_of_checkpoint
-from gvm_runs.pins import NEW_RUN, RunPins
+from gvm_runs.pins import NEW_RUN
 from gvm_tasks.prompts.job_problems import read_problems
 
 MARKERS = st.dictionaries(
@@ -112,11 +112,20 @@ def test_a_reward_of_the_users_own_and_a_run_of_an_earlier_release_keep_their_ro
     assert [sum(map(len, read(rows, **case)[:2])) for case in cases] == [33, 33, 30]
 
 
-def test_a_resumed_run_only_leaves_out_the_words_that_it_has_pinned():
+def resumed_with(pins):
+    return pins_of_checkpoint(b"{}", json.dumps({"pins": pins}).encode())
+
+
+def test_a_resumed_run_keeps_only_the_words_that_it_has_pinned_as_answers():
     rows = sums(30) + rows_with({"proof": 3, "None": 4})
-    unlisted = pins_of_checkpoint(b"{}", json.dumps({"pins": {"omitsMarkers": True}}).encode())
-    cases = (RunPins(markers=("proof",)), unlisted)
-    assert [sum(map(len, read(rows, pins=pins)[:2])) for pins in cases] == [34, 30]
+    cases = [{"answerWords": ["none"]}, {"omitsMarkers": True}, {"markers": ["none", "proof"]}, {"markers": []}]
+    assert [sum(map(len, read(rows, pins=resumed_with(pins))[:2])) for pins in cases] == [34, 30, 30, 37]
+
+
+def test_a_marker_that_first_appears_in_an_edited_evaluation_set_is_left_out():
+    pins = resumed_with(NEW_RUN.recorded().model_dump(mode="json"))
+    _, scored, _ = read(sums(30), sums(60)[40:] + rows_with({"proof": 3}), pins)
+    assert scored == [str(number) for number in range(42, 62)]
 
 
 @pytest.mark.parametrize(
