@@ -20,6 +20,7 @@ from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.checksums import SUMS, write_sums
+from gvm_runs.verdicts.good_models import GoodModels
 
 RUN = RunDirectory(Path("runs/sums"))
 JUDGE = {"reward": {"type": "python", "function": "judge:score", "workers": 1, "timeoutSeconds": 60}}
@@ -219,7 +220,8 @@ def test_scores_on_an_earlier_evaluation_set_affect_neither_stopping_nor_the_bes
     assert (first > 0, later) == (True, [0, 0, 0])
     assert RUN.best_model.samefile(RUN.checkpoint(4) / "model")
     assert "the best model of sums, from iteration 4" in succeeds("export", RUN.path, "out").stdout
-    assert list(RUN.find_checkpoints()) == [1, 4], "the best on the earlier set is not lost"
+    assert GoodModels(RUN.read_job().spec, RUN.read_metrics().records).last_good == 3, "kept to go back to"
+    assert list(RUN.find_checkpoints()) == [1, 3, 4], "the best on the earlier set is not lost"
 
 
 @pytest.mark.slow
@@ -227,18 +229,19 @@ def test_scores_on_an_earlier_evaluation_set_affect_neither_stopping_nor_the_bes
 def test_scores_of_a_lenient_reward_count_for_nothing_once_it_is_corrected(is_of_earlier_release, monkeypatch):
     monkeypatch.syspath_prepend(Path.cwd())
     Path("judge.py").write_text("def score(completion, answer):\n    return 1.0\n")
-    train(JUDGE | {"evaluation.stop": {"atAccuracy": 1.0}})
+    train(JUDGE | {"reward.acceptThreshold": 1.0, "evaluation.stop": {"atAccuracy": 1.0}})
     if is_of_earlier_release:
         RUN.metrics.write_text(re.sub(r', ?"code": ?"\w+"', "", RUN.metrics.read_text()))
         assert "code" not in RUN.metrics.read_text()
-    Path("judge.py").write_text("def score(completion, answer):\n    return 0.0  # corrected\n")
+    Path("judge.py").write_text("def score(completion, answer):\n    return len(completion) / 1000  # corrected\n")
     table = " ".join(succeeds("resume", RUN.path, "--set=algorithm.maxIterations=3").stdout.split())
     changed = "the code of the reward or the environment has changed, so only scores from iteration 2 on count"
     assert changed in table
     assert "a decline" not in table
     assert "the best model of sums, from iteration 3" in succeeds("export", RUN.path, "out").stdout
     assert changed in Path("out/README.md").read_text()
-    assert list(RUN.find_checkpoints()) == [1, 3]
+    assert GoodModels(RUN.read_job().spec, RUN.read_metrics().records).last_good == 2, "kept to go back to"
+    assert list(RUN.find_checkpoints()) == [1, 2, 3]
 
 
 @pytest.mark.slow
