@@ -1,12 +1,10 @@
 """Which rows `gvm eval` measures: with holdOut, those that the run held out, whatever the data set contains now."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from gvm_api.errors import SpecError
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
@@ -14,6 +12,7 @@ from gvm_runs.inputs import EvaluationInput, RunInputs
 from gvm_tasks.prompts.loading import evaluation_set
 from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source
+from gvm_trainer.checkpoints.migrations.unrecorded import unchecked_overlap
 from gvm_trainer.records.inputs import training_fingerprints
 
 
@@ -80,23 +79,5 @@ class EvalRows:
             return self.training
         if (fingerprints := training_fingerprints(run)) is not None:
             return replace(self.training, fingerprints=fingerprints.tolist())
-        # That leaves a checksum of the training prompts, which depends on all sets with holdOut.
-        newest = max(run.find_checkpoints().values(), default=None)
-        checksum = json.loads((newest / "loop.json").read_bytes()).get("dataChecksum") if newest else None
-        unchecked = "its evaluation sets have changed"
-        if not (checksum and self.training.continues(checksum)):
-            holding_out = checksum and self.trained_by and _sets_holding_out_rows(self.spec)
-            if holding_out and holding_out == _sets_holding_out_rows(run.read_job().spec):
-                raise SpecError(
-                    "spec.dataset.path",
-                    f"the prompts of {self.spec.dataset.paths!r} are not those of {run.path}, whose release did not "
-                    "record its held-out rows",
-                    "restore the data, or give other data with --dataset",
-                )
-            unchecked += ", or it trained on these prompts,"
-        self.remarks.append(f"{run.path} has no record of its inputs, so whether {unchecked} cannot be checked")
+        self.remarks.append(unchecked_overlap(run, self.spec, self.training, has_model=self.trained_by is not None))
         return self.training
-
-
-def _sets_holding_out_rows(spec: JobSpec) -> set[str]:
-    return {data.name for data in spec.evaluation.datasets if data.hold_out is not None}

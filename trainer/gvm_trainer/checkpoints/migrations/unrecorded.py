@@ -1,12 +1,15 @@
 """Checkpoints before release 0.6.0 do not record their inputs, and those before 0.10.0 not a template's date."""
 
+import json
 import re
 from pathlib import Path, PurePosixPath
 
-from gvm_api.errors import SpecProblem
+from gvm_api.errors import SpecError, SpecProblem
+from gvm_api.spec import JobSpec
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import pins_of_run
 from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.prompt_set import PromptSet
 
 UNRECORDED = SpecProblem(
     "",
@@ -35,3 +38,29 @@ def date_warnings(pins: RunPins, run_dir: Path) -> list[SpecProblem]:
         return []
     reason = "the chat template contains the date, and the checkpoint has no record of the day on which the run began"
     return [SpecProblem("", reason, f"from now on its prompts have {date:%Y-%m-%d}")]
+
+
+def unchecked_overlap(run: RunDirectory, spec: JobSpec, training: PromptSet, *, has_model: bool) -> str:
+    """What `gvm eval` cannot check. Such a run has only a checksum of its prompts, which depends on what it held out.
+
+    Raises:
+        SpecError: the rows that the run held out for its model cannot be found again.
+    """
+    newest = max(run.find_checkpoints().values(), default=None)
+    checksum = json.loads((newest / "loop.json").read_bytes()).get("dataChecksum") if newest else None
+    unchecked = "its evaluation sets have changed"
+    if not (checksum and training.continues(checksum)):
+        holding_out = checksum and has_model and _sets_holding_out_rows(spec)
+        if holding_out and holding_out == _sets_holding_out_rows(run.read_job().spec):
+            raise SpecError(
+                "spec.dataset.path",
+                f"the prompts of {spec.dataset.paths!r} are not those of {run.path}, whose release did not record its "
+                "held-out rows",
+                "restore the data, or give other data with --dataset",
+            )
+        unchecked += ", or it trained on these prompts,"
+    return f"{run.path} has no record of its inputs, so whether {unchecked} cannot be checked"
+
+
+def _sets_holding_out_rows(spec: JobSpec) -> set[str]:
+    return {data.name for data in spec.evaluation.datasets if data.hold_out is not None}

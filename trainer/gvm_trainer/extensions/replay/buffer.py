@@ -15,6 +15,7 @@ from safetensors.numpy import save_file
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.method.estimator.weighting import StoredResponse
+from gvm_trainer.method.migrations import upgraded_replay
 
 logger = logging.getLogger(__name__)
 
@@ -128,8 +129,7 @@ class ReplayBuffer:
                     logger.warning("the reward function was edited, so responses that it accepted before are discarded")
                     return
                 arrays = {name: content.get_tensor(name) for name in content.offset_keys()}
-                # A file without that array has the texts in its metadata.
-                self._fill(arrays, arrays["prompts"].tobytes().decode() if "prompts" in arrays else metadata["prompts"])
+                self._fill(upgraded_replay(arrays, metadata))
         except (OSError, KeyError, ValueError, IndexError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
 
@@ -147,19 +147,17 @@ class ReplayBuffer:
             prompt = change(responses[0].prompt)
             responses[:] = [replace(response, prompt=prompt) for response in responses]
 
-    def _fill(self, content: dict[str, np.ndarray], texts: str) -> None:
+    def _fill(self, content: dict[str, np.ndarray]) -> None:
+        texts = content["prompts"].tobytes().decode()
         prompt_tokens = _split(content["prompt_tokens"], content["prompt_lengths"])
         prompts = [
             Prompt(id=prompt_id, text=text, token_ids=tuple(tokens.tolist()), answer=answer)
             for (prompt_id, text, answer), tokens in zip(json.loads(texts), prompt_tokens, strict=True)
         ]
-        # A file may have wider numbers with the same values, and no mask.
-        tokens, logprobs = content["tokens"].astype(np.int32), content["logprobs"].astype(np.float32)
-        loss_mask = content.get("loss_mask", np.ones(len(tokens), np.bool_))
         num_starts = content.get("num_starts", np.zeros_like(content["lengths"]))
         rows = zip(
             *(content[name].tolist() for name in ("owners", "iterations", "indices")),
-            *(_split(flat, content["lengths"]) for flat in (tokens, logprobs, loss_mask)),
+            *(_split(content[name], content["lengths"]) for name in ("tokens", "logprobs", "loss_mask")),
             _split(content.get("starts", np.empty(0, np.int64)), num_starts),
             strict=True,
         )

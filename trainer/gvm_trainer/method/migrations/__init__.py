@@ -25,3 +25,16 @@ def upgraded_rewards(saved: Arrays, checkpoint: Path) -> Arrays:
         return saved
     none = np.zeros(len(saved["rewards"]))  # 0 is also the number of the source without a name
     return {"samples": np.column_stack([saved["rewards"], saved["is_accepted"], none, none])}
+
+
+def upgraded_sampled(sampled: np.ndarray) -> np.ndarray:
+    """The tuner's sampled prompts may lack their third row, the lengths of shared prefixes."""
+    return np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))
+
+
+def upgraded_replay(saved: Arrays, metadata: dict[str, str]) -> Arrays:
+    """Stored responses may have their prompts in the metadata, wider numbers with the same values, and no mask."""
+    prompts = saved["prompts"] if "prompts" in saved else np.frombuffer(metadata["prompts"].encode(), np.uint8)
+    tokens, logprobs = saved["tokens"].astype(np.int32), saved["logprobs"].astype(np.float32)
+    loss_mask = saved.get("loss_mask", np.ones(len(tokens), np.bool_))
+    return saved | {"prompts": prompts, "tokens": tokens, "logprobs": logprobs, "loss_mask": loss_mask}

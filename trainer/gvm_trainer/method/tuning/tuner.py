@@ -31,6 +31,7 @@ from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.method.baselines.baseline import Baseline
+from gvm_trainer.method.migrations import upgraded_sampled
 from gvm_trainer.method.predictor.correction import Evidence
 from gvm_trainer.method.tuning.cost_model import CostModel, Selection
 from gvm_trainer.method.tuning.duplicates import duplicate_probability
@@ -153,7 +154,7 @@ class Tuner:
             saved = load_arrays(directory / _DUPLICATES_FILE)
             self._duplicates, self._group_size = saved.get("alike", self._duplicates), int(saved.get("width", [1])[0])
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
-        self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # the file may lack the shared tokens
+        self._sampled = upgraded_sampled(sampled)
 
     def _cost_model(self, rates: FloatArray, prompt_tokens: FloatArray, num_prompts: int) -> CostModel:
         tokens, numbers = self._lengths.T
