@@ -137,7 +137,7 @@ class ServedAdapter:
 
 
 def _fingerprints(adapter: Any) -> Fingerprints:
-    """Those of a LoRAModel. Once it is registered, a fused layer has lists with a matrix or None for each part."""
+    """`adapter` is a LoRAModel. Once it is registered, a fused layer has lists with a matrix or None for each part."""
     return {
         f"{name}.{part}.{kind}": fingerprint(matrix)
         for name, layer in adapter.loras.items()

@@ -54,7 +54,7 @@ class Estimate:
         beside = learner_seconds if self.has_lead and not self.is_shared else None
         sampled = sampling(spec, shape, card, server, work.num_samples, assumed, learner_seconds=beside)
         self.stages = (sampled, trained, synced)
-        """Those in which GPUs work."""
+        """The stages in which GPUs work."""
         self.evaluation = evaluations(spec, shape, card, server, assumed, self.seconds)
         """Of the whole run, not of an iteration."""
 

@@ -80,7 +80,7 @@ def faults(planned: Estimate) -> list[str]:
 
 
 def _learner_remedies(spec: JobSpec, shape: ModelShape) -> list[Fields]:
-    """Those without offloading first, which is slow, and among them the fewest changes. An adapter comes last."""
+    """Remedies with the fewest changes come first, then those with offloading, which is slow, and last an adapter."""
     base: Fields = {"model.dtype": "bfloat16"} if spec.model.dtype == "float32" else {}
     as_it_is = {"learner.microBatchTokens": spec.learner.micro_batch_tokens}
     tries = (

@@ -35,7 +35,7 @@ class TrainingOperations:
 
     @classmethod
     def of(cls, policy: TokenLogprobs, *, has_adapter: bool) -> Self:
-        """Those of a loaded policy. Its matrices limit the count, because `ModelSize` assumes a gate in every MLP."""
+        """Count for a loaded policy. Its matrices are the limit, because `ModelSize` assumes a gate in every MLP."""
         size = ModelSize.of(language_config(policy.model.config))
         modules = (module for module in policy.decoder.modules() if not isinstance(module, nn.Embedding))
         shapes = (whole_shape(parameter) for module in modules for parameter in module.parameters(recurse=False))

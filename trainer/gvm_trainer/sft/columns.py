@@ -52,7 +52,7 @@ class WorkedRow(NamedTuple):
 
     @property
     def messages(self) -> list[Message]:
-        """Those of `problem` and of `turns`."""
+        """The question, followed by the turns."""
         return [*_as_messages(self.problem.question), *(turn.message for turn in self.turns)]
 
     @property

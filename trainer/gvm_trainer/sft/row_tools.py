@@ -64,7 +64,7 @@ class RowTools:
         return "\n".join([self._system, *problem.texts, *map(str, variables.values())])
 
     def _declared(self, cells: Row, turns: Sequence[Turn]) -> list[Tool]:
-        """Those of the first place that has any. The column tools keeps its form, as in the training prompts."""
+        """The tools in the first place that has any. The column tools keeps its form, as in the training prompts."""
         in_columns = (read_schemas(cells.get(name), wraps=name != TOOLS_COLUMN) for name in self.columns)
         return next(filter(None, in_columns), None) or list(_in_messages(turns))
 

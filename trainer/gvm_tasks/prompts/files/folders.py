@@ -37,7 +37,7 @@ class _Card:
     """What a README.md declares."""
 
     settings: Mapping[str, Any] | None
-    """Those of the chosen configuration. None if there is no such configuration."""
+    """The settings of the chosen configuration. None if there is no such configuration."""
     configs: Sequence[str] = ("default",)
     labels: Mapping[str, Sequence[str]] = field(default_factory=dict)
 

@@ -32,7 +32,7 @@ class BudgetedPrediction:
     reporter: Reporter
     takes_turns: bool
     _forecasts: dict[int, Forecast] = field(default_factory=dict)
-    """Those of the open iterations."""
+    """One for each open iteration."""
     _reading: Reading = _NO_RESULTS
     _read: list[int] = field(default_factory=list)
     """Positions of the prompts that were read before the choice."""
