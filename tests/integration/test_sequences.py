@@ -240,8 +240,8 @@ def test_scores_of_a_lenient_reward_count_for_nothing_once_it_is_corrected(is_of
     assert "a decline" not in table
     assert "the best model of sums, from iteration 3" in succeeds("export", RUN.path, "out").stdout
     assert changed in Path("out/README.md").read_text()
-    assert GoodModels(RUN.read_job().spec, RUN.read_metrics().records).last_good == 2, "kept to go back to"
-    assert list(RUN.find_checkpoints()) == [1, 2, 3]
+    assert GoodModels(RUN.read_job().spec, RUN.read_metrics().records).last_good == 1
+    assert list(RUN.find_checkpoints()) == [1, 2, 3], "2 may yet turn out to be good"
 
 
 @pytest.mark.slow
