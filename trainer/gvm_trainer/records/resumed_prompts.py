@@ -124,6 +124,7 @@ class _Alignment:
             found = dict(self._match(source.problems, present, np.flatnonzero(table[:, SOURCE] == at).tolist()))
             first_numbers = {number: int(table[index, NUMBER]) for number, index in found.items()}
             sources.append(replace(source.problems, chosen=list(found), first_numbers=first_numbers))
+            sources[-1].skipped |= source.problems.skipped  # `chosen` lacks their rows, but the run must record them
             removed -= set(found.values())
         sizes = [len(source.first_numbers) for source in sources]
         needed = min(

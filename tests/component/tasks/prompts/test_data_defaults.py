@@ -21,6 +21,7 @@ from gvm_runs.inputs import RunInputs
 from gvm_runs.pins import RunPins
 from gvm_tasks.prompts.job_problems import read_problems
 from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.mixture import unused_prompts
 from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.run_writer import job_to_run
 
@@ -83,6 +84,22 @@ def test_a_set_that_is_added_later_is_evaluated_without_the_runs_prompts(tmp_pat
     with pytest.raises(Exception, match="the run trains on the questions of 5 rows, which are all"):
         train(tmp_path, 6, sets=later)
     assert train(tmp_path, 6, sets=[]) == (prompts, {})
+
+
+def test_a_run_that_has_lost_an_unused_row_still_knows_which_questions_it_left_out(tmp_path: Path) -> None:
+    write(tmp_path / "train.jsonl", range(400))
+    sets = [{"name": "test", "path": write(tmp_path / ".test.jsonl", range(395, 410))}]
+    prompts, _ = train(tmp_path, 2, sets=sets)
+    left_out = RunInputs.read(tmp_path / ".run").left_out
+    assert len(left_out) == 5
+
+    saved = json.loads((RunDirectory(tmp_path / ".run").checkpoint(2) / "loop.json").read_text())
+    write(tmp_path / "train.jsonl", sorted(set(range(400)) - {min(unused_prompts(saved["promptOrder"]))}))
+    assert train(tmp_path, 4, sets=sets) == (prompts, {"test": 15})
+    assert RunInputs.read(tmp_path / ".run").left_out == left_out
+    assert train(tmp_path, 6, sets=sets) == (prompts, {"test": 15})
+    write(tmp_path / ".test.jsonl", range(396, 410))
+    assert train(tmp_path, 8, sets=sets) == (prompts, {"test": 14})
 
 
 def test_a_run_on_tiny_data_records_that_it_has_no_set(tmp_path: Path) -> None:
