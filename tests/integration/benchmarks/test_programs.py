@@ -92,6 +92,12 @@ def test_the_learner_s_memory_is_close_to_the_plan():
     assert result["measured"] == pytest.approx(result["planned"], rel=0.2)
 
 
+def test_the_learner_s_updates_are_timed():
+    small = ("--set=model.dtype=float32", "--set=learner.compile=false", "--case=8", "--tokens=16")
+    (result,) = results("learner_speed", "--model", PRETRAINED, *small)
+    assert [rate > 0 for rate in result["tokens_per_second"]] == [True] * 3
+
+
 def test_the_wait_of_a_job_for_gpus_is_measured(tmp_path):
     job = read_job(RAFT_JOB)
     on_a_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
@@ -206,6 +212,10 @@ def test_a_rescue_is_compared_with_a_good_rate(tmp_path):
 
 def test_a_study_prints_its_table():
     assert "gvm_paper" in rows("studies", "reasoning-raftpp", "--only=read")
+
+
+def test_the_studies_of_updates_print_their_tables():
+    assert "samples to 50 %" in rows("studies.updates")["design"]
 
 
 def test_sampled_problems_are_replayed(tmp_path):
