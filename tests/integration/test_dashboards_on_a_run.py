@@ -58,7 +58,8 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run
     absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr) or "status" in each.legend]
     absent += [each for each in wanted if re.search("useful|gradient, if random", each.legend)]  # RAFT has no groups
     absent += [each for each in wanted if each.legend == "accepted share"]  # it equals the mean reward
-    assert len(seen.without_numbers(absent)) == len(absent) == 31
+    absent += [each for each in wanted if "gvm_learner_mfu" in each.expr]  # a CPU has no known peak
+    assert len(seen.without_numbers(absent)) == len(absent) == 32
     empty = seen.without_numbers([each for each in wanted if each not in absent])
     assert [each.partition(": ")[0] for each in empty] == ["KL divergence (to reference)"], "it has no klCoefficient"
 
