@@ -79,5 +79,6 @@ class EvalRows:
             return self.training
         if (fingerprints := training_fingerprints(run)) is not None:
             return replace(self.training, fingerprints=fingerprints.tolist())
-        self.remarks.append(unchecked_overlap(run, self.spec, self.training, has_model=self.trained_by is not None))
+        has_model = self.trained_by is not None
+        self.remarks.append(unchecked_overlap(run, self.spec, self.training.continues, has_model=has_model))
         return self.training

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 
 from gvm_api.errors import SpecError, SpecProblem
@@ -9,7 +10,6 @@ from gvm_api.spec import JobSpec
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import pins_of_run
 from gvm_runs.pins import RunPins
-from gvm_tasks.prompts.prompt_set import PromptSet
 
 UNRECORDED = SpecProblem(
     "",
@@ -40,8 +40,10 @@ def date_warnings(pins: RunPins, run_dir: Path) -> list[SpecProblem]:
     return [SpecProblem("", reason, f"from now on its prompts have {date:%Y-%m-%d}")]
 
 
-def unchecked_overlap(run: RunDirectory, spec: JobSpec, training: PromptSet, *, has_model: bool) -> str:
+def unchecked_overlap(run: RunDirectory, spec: JobSpec, matches: Callable[[str], bool], *, has_model: bool) -> str:
     """What `gvm eval` cannot check. Such a run has only a checksum of its prompts, which depends on what it held out.
+
+    `matches` says whether the training prompts still have that checksum.
 
     Raises:
         SpecError: the rows that the run held out for its model cannot be found again.
@@ -49,7 +51,7 @@ def unchecked_overlap(run: RunDirectory, spec: JobSpec, training: PromptSet, *, 
     newest = max(run.find_checkpoints().values(), default=None)
     checksum = json.loads((newest / "loop.json").read_bytes()).get("dataChecksum") if newest else None
     unchecked = "its evaluation sets have changed"
-    if not (checksum and training.continues(checksum)):
+    if not (checksum and matches(checksum)):
         holding_out = checksum and has_model and _sets_holding_out_rows(spec)
         if holding_out and holding_out == _sets_holding_out_rows(run.read_job().spec):
             raise SpecError(
