@@ -6,8 +6,9 @@ passes that measure with hooks stay outside `Fusion.active`.
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from types import MethodType
+from typing import Any
 
 import torch
 from torch.fx.experimental import _config as shape_config
@@ -15,6 +16,9 @@ from transformers.modeling_layers import GradientCheckpointingLayer
 
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
+
+_RECOMPUTES_IN_FORWARD = "__init_subclass__" in vars(GradientCheckpointingLayer)
+"""transformers 5.27 wraps a layer's `forward` in its recomputation, and torch would skip the wrapper with all in it."""
 
 
 class Fusion:
@@ -32,7 +36,8 @@ class Fusion:
     def active(self) -> Iterator[None]:
         """A block for forward passes and their backward passes, which may recompute the layers."""
         for layer in self.layers:
-            layer.forward = MethodType(_compiled(type(layer).forward), layer)
+            forward = _compiled_inside if _RECOMPUTES_IN_FORWARD else _compiled(type(layer).forward)
+            layer.forward = MethodType(forward, layer)
         usual, self.policy.kernel = self.policy.kernel, _compiled
         try:
             yield
@@ -40,6 +45,12 @@ class Fusion:
             self.policy.kernel = usual
             for layer in self.layers:
                 del layer.forward
+
+
+def _compiled_inside(layer: Any, *arguments: Any, **keywords: Any) -> Any:
+    forward = partial(_compiled(type(layer).forward.__wrapped__), layer, **keywords)
+    is_recomputed = layer.gradient_checkpointing and layer.training and torch.is_grad_enabled()
+    return layer._gradient_checkpointing_func(forward, *arguments) if is_recomputed else forward(*arguments)
 
 
 @cache
