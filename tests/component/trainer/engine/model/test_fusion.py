@@ -34,6 +34,9 @@ def compile_with(monkeypatch):
     def choose(backend):
         monkeypatch.setattr(torch, "compile", partial(torch.compile, backend=backend))
 
+    # Compiling registers a fake GPU. If autograd started after that, it would start a thread for it, and refuse to work
+    # in the forks that later tests make of this process.
+    torch.ones((), requires_grad=True).backward()
     monkeypatch.delenv("TORCH_COMPILE_DISABLE", raising=False)
     yield choose
     fusion_module._compiled.cache_clear()
