@@ -13,7 +13,7 @@ ARG TRAINER_REQUIREMENTS=requirements/trainer.txt
 ARG ROLLOUT_REQUIREMENTS=requirements/rollout.txt
 # requirements/cuda-newest.txt has the newest vLLM and transformers, and so knows newer models.
 ARG CUDA_REQUIREMENTS=requirements/cuda.txt
-ARG VERSION=0.14.0
+ARG VERSION=0.15.0
 
 
 FROM ${BASE_IMAGE} AS wheel

@@ -158,7 +158,7 @@ e2e: $(READY) ## the whole product on a cluster: container images, chart, kubect
 	$(BIN)/python tests/e2e/run.py
 
 # The commit of the last release, which is set after each one.
-PREVIOUS ?= 6af411b7
+PREVIOUS ?= ed8ef0f8
 MINUTES ?= 60
 
 soak: $(READY) ## train in real pods for MINUTES=60, through an upgrade and kills, in kubectl's current context (images as for deploy)

@@ -26,7 +26,7 @@ spec:
     knownRates: {column: pass_rate}         # remove it if your data has no such column
   rollout:
     replicas: 1
-    image: registry.example.com/gvm-cuda:0.14.0
+    image: registry.example.com/gvm-cuda:0.15.0
     imagePullSecrets:
     - name: images
     resources:
@@ -40,7 +40,7 @@ spec:
     volumeMounts: &at-models
     - {name: models, mountPath: /models, readOnly: true}
   learner:
-    image: registry.example.com/gvm-cuda:0.14.0
+    image: registry.example.com/gvm-cuda:0.15.0
     imagePullSecrets:
     - name: images
     resources:

@@ -27,7 +27,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
       - name: prepare
-        image: registry.example.com/team/gvm-trainer:0.14.0
+        image: registry.example.com/team/gvm-trainer:0.15.0
         command: [python, examples/paper/prepare.py]   # into data/paper of /opt/gvm, where jobs read it
         securityContext:
           allowPrivilegeEscalation: false

@@ -21,11 +21,11 @@ JOB_FILE_NAME = "job.yaml"
 class Images:
     """Default container images of the roles, and how pods pull them."""
 
-    rollout: str = "gvm-rollout:0.14.0"
-    allocator: str = "gvm-allocator:0.14.0"
-    learner: str = "gvm-trainer:0.14.0"
-    rollout_cuda: str = "gvm-cuda:0.14.0"
-    learner_cuda: str = "gvm-cuda:0.14.0"
+    rollout: str = "gvm-rollout:0.15.0"
+    allocator: str = "gvm-allocator:0.15.0"
+    learner: str = "gvm-trainer:0.15.0"
+    rollout_cuda: str = "gvm-cuda:0.15.0"
+    learner_cuda: str = "gvm-cuda:0.15.0"
     pull_policy: str = ""
     """imagePullPolicy for jobs that do not set it. Empty: Kubernetes' default."""
     pull_secrets: tuple[str, ...] = ()
