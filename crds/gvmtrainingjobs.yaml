@@ -671,6 +671,17 @@ spec:
                       that serves the policy. It may return the reward.
                     pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
                     maxLength: 253
+                  models:
+                    type: object
+                    description: 'Who answers each `model` that an agent''s requests name: the `policy`; the policy but `untrained`, without a loss on those turns; or the `external` service that the client
+                      would reach without gvm. Only needed if an episode names more than one model, such as a judge or a simulated user.'
+                    maxProperties: 32
+                    additionalProperties:
+                      type: string
+                      enum:
+                      - policy
+                      - untrained
+                      - external
                   maxTurns:
                     type: integer
                     description: Largest number of the model's turns in an episode. The calls of the last one still run. If the model would have gone on, the episode is then judged as it is, and counts
@@ -3041,6 +3052,8 @@ spec:
           message: spec.environment.class cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.agent)?self.spec.environment.agent:''\x00'')==(has(oldSelf.spec.environment.agent)?oldSelf.spec.environment.agent:''\x00'')'
           message: spec.environment.agent cannot be changed after the start; change it back, rename, or delete a failed job
+        - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.models)?self.spec.environment.models:{})==(has(oldSelf.spec.environment.models)?oldSelf.spec.environment.models:{})'
+          message: spec.environment.models cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.maxTurns)?self.spec.environment.maxTurns:16)==(has(oldSelf.spec.environment.maxTurns)?oldSelf.spec.environment.maxTurns:16)'
           message: spec.environment.maxTurns cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||(has(self.spec.environment.stepTimeoutSeconds)?self.spec.environment.stepTimeoutSeconds:30.0)==(has(oldSelf.spec.environment.stepTimeoutSeconds)?oldSelf.spec.environment.stepTimeoutSeconds:30.0)'

@@ -154,6 +154,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
 def _model(spec: JobSpec) -> Iterator[_Unused]:
     if spec.environment is None:
         yield _Unused("model", "responseTemplate", "without an environment, whose tool calls it reads")
+    elif spec.environment.agent is None:
+        yield _Unused("environment", "models", "without an agent, whose requests name them")
     if spec.model.path.startswith(("/", ".", "~")) or spec.model.path.count("/") > 1:
         yield _Unused("model", "revision", "for a directory, only for a hub ID")
     if not spec.dataset.use_chat_template:

@@ -1,6 +1,6 @@
 """Episodes of several turns, with tools or an agent: `environment`."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -14,6 +14,8 @@ MOST_EPISODES = 256
 
 PythonName = Annotated[str, Field(max_length=253, pattern=r"^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$")]
 """package.module:name"""
+
+ModelRole = Literal["policy", "untrained", "external"]
 
 
 class EnvironmentSpec(SpecPart):
@@ -33,6 +35,11 @@ class EnvironmentSpec(SpecPart):
     agent: Learning[PythonName | None] = None
     """A class with a method `run(data, **kwargs)`, or such a function, as `package.module:name`. It gets the row, and
     `base_url` and `api_key` of an OpenAI-compatible endpoint that serves the policy. It may return the reward."""
+
+    models: Learning[dict[str, ModelRole]] = Field(default={}, max_length=32)
+    """Who answers each `model` that an agent's requests name: the `policy`; the policy but `untrained`, without a loss
+    on those turns; or the `external` service that the client would reach without gvm. Only needed if an episode names
+    more than one model, such as a judge or a simulated user."""
 
     max_turns: Learning[Positive] = 16
     """Largest number of the model's turns in an episode. The calls of the last one still run. If the model would have

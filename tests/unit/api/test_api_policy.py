@@ -24,7 +24,7 @@ ELSEWHERE = {
     "code.volume",
     "dataset.sources",
     *("dataset.imageField", "dataset.imageHosts", "dataset.maxImagePixels", "model.processorKwargs"),
-    "environment.agent",
+    *("environment.agent", "environment.models"),
     *("evaluation.metric", "evaluation.stop.atReward"),
     "reward.function",
     "reward.ignore",

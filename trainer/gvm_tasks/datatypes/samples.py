@@ -12,7 +12,7 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
-from typing import Any, Literal, NamedTuple, Self
+from typing import Any, Literal, NamedTuple, Self, TypedDict
 
 import numpy as np
 from numpy.typing import NDArray
@@ -49,6 +49,16 @@ class SequenceScore(NamedTuple):
     """Tokens of prompt and response that the model computed for it, apart from shared ones. None is all of them."""
 
 
+class Conversation(TypedDict):
+    """One conversation of an episode, from its first message to the last turn that the model took in it."""
+
+    tools: list[dict[str, Any]]
+    messages: list[dict[str, Any]]
+    """As the model last read them, followed by its turn."""
+    is_trained: bool
+    """False if the policy only stood in for another model, such as a judge."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EpisodeRecord:
     """What happened in a rollout with tools or an agent, for the run's records."""
@@ -69,6 +79,10 @@ class EpisodeRecord:
     """See `IterationRecord.episode_events`."""
     has_failed: bool = False
     """Whether the tools or the agent failed, so that the reward was never asked."""
+    conversations: Sequence[Conversation] = ()
+    """In the order in which they began. There are several if an agent has helpers, or rewrites its history."""
+    error: str = ""
+    """The traceback of the exception that ended the episode, if there was one."""
 
 
 class _Utf8:

@@ -44,7 +44,7 @@ async def episode_tools(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> Ep
     if spec.environment.agent is not None:  # only its requests name its tools
         return {}
     async with AsyncExitStack() as stack:
-        return dict((await start_workers(stack, spec))[1].tools)
+        return dict((await start_workers(stack, spec)).description.tools)
 
 
 async def open_environment(
@@ -71,17 +71,16 @@ async def open_environment(
         return OpenEnvironment(Groups(single_turn, reward) if spec.reward.compares_groups else single_turn)
     from gvm_tasks.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
     from gvm_tasks.environments.chat_format import ChatFormat
-    from gvm_tasks.environments.endpoint import Endpoint
     from gvm_tasks.environments.episodes import EpisodeRunner, Episodes
     from gvm_tasks.environments.tool_loop import ToolLoop
 
     chat = ChatFormat(spec, tokenizer, date)
-    workers, description = await start_workers(stack, spec)
+    workers, description, endpoint = await start_workers(stack, spec)
     runner: EpisodeRunner
-    if spec.environment.agent is None:
+    if endpoint is None:
         runner = ToolLoop(spec, dict(description.tools))
     else:
-        runner = AgentRun(spec.environment, await stack.enter_async_context(Endpoint.serving()))
+        runner = AgentRun(spec.environment, endpoint)
     repeater = None if services is None else Repeater(services, concurrency=workers.size)
     if repeater is not None:
         stack.push_async_callback(repeater.close)

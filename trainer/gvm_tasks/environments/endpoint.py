@@ -15,6 +15,7 @@ from fastapi.responses import JSONResponse
 from pydantic import ValidationError
 from starlette.requests import ClientDisconnect
 
+from gvm_api.spec.environment import EnvironmentSpec
 from gvm_tasks.environments.chat_request import MODEL, ChatRequest
 from gvm_tasks.environments.hosted import RESPONSE_ID
 from gvm_tasks.environments.recorder import Turn
@@ -42,13 +43,13 @@ class Endpoint:
     """Passes each request to the episode whose key it has. Answers with a stream only after the turn is complete."""
 
     def __init__(self, url: str) -> None:
-        self.url = url
+        self.url = self.shared_url = url
         self._episodes: dict[str, tuple[asyncio.Queue[PendingRequest], dict[int, PendingRequest]]] = {}
         """By API key: the queue of waiting requests, and the accepted requests by the hash of their body."""
 
     @classmethod
     @asynccontextmanager
-    async def serving(cls) -> AsyncIterator[Self]:
+    async def serving(cls, _: EnvironmentSpec) -> AsyncIterator[Self]:
         """An endpoint on a free port, in this event loop."""
         with socket.create_server(("127.0.0.1", 0), backlog=4096) as listener:
             listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each answer's body waits 40 ms
@@ -70,12 +71,12 @@ class Endpoint:
                 await running
 
     @contextmanager
-    def episode(self) -> Iterator[tuple[str, asyncio.Queue[PendingRequest]]]:
-        """A key that is valid in this block, and the requests that come with it."""
+    def episode(self) -> Iterator[tuple[tuple[str, str], asyncio.Queue[PendingRequest]]]:
+        """A URL and a key that are valid in this block, and the requests that come with them."""
         key = f"episode-{secrets.token_hex(16)}"
         requests, _ = self._episodes[key] = asyncio.Queue(_MAX_PENDING), {}
         try:
-            yield key, requests
+            yield (self.url, key), requests
         finally:
             del self._episodes[key]
             while not requests.empty():

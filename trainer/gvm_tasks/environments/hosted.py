@@ -4,17 +4,16 @@ import asyncio
 import inspect
 import json
 import math
-import os
 import random
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
 from gvm_api.outages import Transient, as_transient
 from gvm_api.spec.environment import EnvironmentSpec
+from gvm_tasks.environments import routing
 from gvm_tasks.rewards.score import as_number
 from gvm_tasks.rewards.snapshot import ObjectSnapshot, snapshot_of
 from gvm_tasks.workers import imports
@@ -70,16 +69,8 @@ def max_result_characters(spec: EnvironmentSpec) -> int:
 
 def prepare(spec: EnvironmentSpec) -> None:
     """Import the user's modules. Raises ValueError if that fails."""
-    # With any key, also that of an episode, openai-agents sends prompts and responses to OpenAI.
-    if spec.agent and (_sets_variables() or "OPENAI_AGENTS_DISABLE_TRACING" not in os.environ):
-        os.environ["OPENAI_AGENTS_DISABLE_TRACING"] = "1"
-    Hosted(spec)
-    if (openai := sys.modules.get("openai")) is not None:
-        with suppress(Exception):  # it only saves each worker the imports that a first client makes
-            openai.OpenAI(base_url="http://127.0.0.1", api_key="unset").chat.completions  # noqa: B018
-    for name in ("no_proxy", "NO_PROXY"):  # requests for turns must not leave the machine
-        hosts = os.environ.get(name) or os.environ.get(name.swapcase())
-        os.environ[name] = f"{hosts},127.0.0.1" if hosts else "127.0.0.1"
+    with routing.importing(spec):
+        Hosted(spec)
 
 
 def load(spec: EnvironmentSpec) -> tuple[Callable[..., Any], None]:
@@ -99,7 +90,6 @@ class Hosted:
         self._current: Any = None
         self._tools: dict[str, Callable[..., Any]] = {}
         self._runner = asyncio.Runner()  # one loop, because objects keep connections that belong to it
-        self._sets_variables = _sets_variables()
 
     def describe(self) -> Description:
         """Check the user's code. This loads transformers, so the process should not be used afterwards."""
@@ -158,16 +148,13 @@ class Hosted:
         if hasattr(type(self._current), END_METHOD):
             self._await_if_needed(getattr(self._current, END_METHOD)())
 
-    def run(self, data: dict[str, Any], url: str, key: str, seed: int) -> AgentResult:
+    def run(self, data: dict[str, Any], access: tuple[str, str], seed: int) -> AgentResult:
         """Let the agent play an episode. An exception that does not point to the policy is raised."""
-        if self._sets_variables:
-            os.environ.update(OPENAI_BASE_URL=url, OPENAI_API_KEY=key)
+        keywords = routing.enter_episode(*access)
         run = self._run_method()
         _seed_generators(seed)
         try:
-            reward = self._await_if_needed(
-                run(data, **_accepted_keywords(run, {"base_url": url, "api_key": key, "http_client": None}))
-            )
+            reward = self._await_if_needed(run(data, **_accepted_keywords(run, keywords)))
         except Exception as error:
             if any(error_class.__name__ in _POLICY_ERROR_CLASSES for error_class in type(error).__mro__):
                 return AgentResult(failure=raised(error))
@@ -208,11 +195,6 @@ def _unparsed_text(error: Exception) -> str | None:
     if isinstance(error, ValidationError):
         return next((str(detail["input"]) for detail in error.errors() if detail["type"] == "json_invalid"), None)
     return None
-
-
-def _sets_variables() -> bool:
-    """Whether the OpenAI client's environment variables are unset, so they can point to the episode's endpoint."""
-    return not {"OPENAI_BASE_URL", "OPENAI_API_KEY"} & os.environ.keys()
 
 
 def _factories(path: str) -> Mapping[str | None, Callable[[], Any]]:

@@ -17,7 +17,7 @@ from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.datatypes.frame import NO_FRAME, Frame
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import EpisodeRecord, Rollout
+from gvm_tasks.datatypes.samples import Conversation, EpisodeRecord, Rollout
 from gvm_tasks.environments.base import Generate
 from gvm_tasks.environments.chat_format import ChatFormat, Message, RenderedText, Tools, UnrenderableError
 from gvm_tasks.environments.events import Events
@@ -230,6 +230,10 @@ class Recorder:
                 num_tool_tokens=self._num_tool_tokens,
                 tool_seconds=self.tool_seconds,
                 events=dict(self.events.counts) | self._other_limit(),
+                conversations=[
+                    Conversation(tools=list(part.tools), messages=part.messages, is_trained=True)
+                    for part in self._parts
+                ],
             ),
         )
 

@@ -1,21 +1,33 @@
 """Starts the workers of `spec.environment`, and checks the user's code in one of them. Loads no torch."""
 
 from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_api.spec.environment import MOST_EPISODES
-from gvm_tasks.environments import hosted
+from gvm_tasks.environments import hosted, routing
 from gvm_tasks.workers import credentials
 from gvm_tasks.workers.forks import Forks
 from gvm_tasks.workers.text import CallError
+
+if TYPE_CHECKING:
+    from gvm_tasks.environments.endpoint import Endpoint
 
 _IMPORT_SECONDS = 120.0
 """For transformers, which describes the tools."""
 
 
-async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, hosted.Description]:
-    """Workers for as long as the stack is open, and what they found.
+class Started(NamedTuple):
+    """The workers, what they found in the user's code, and the endpoint if that code is an agent."""
+
+    workers: Forks
+    description: hosted.Description
+    endpoint: Endpoint | None
+
+
+async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> Started:
+    """Workers for as long as the stack is open.
 
     Raises:
         ValueError: the user's code cannot be used. The message names the spec's field.
@@ -23,13 +35,20 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     environment, rollout = spec.environment, spec.rollout
     assert environment is not None
     places = (rollout.fixed_concurrency or MOST_EPISODES) * rollout.data_parallel_size * rollout.replicas
+    variables = credentials.environment((*credentials.job_variables(spec), *credentials.OF_THE_HUB))
+    endpoint = None
+    if environment.agent:
+        from gvm_tasks.environments.endpoint import Endpoint  # only agents need a web server
+
+        endpoint = await stack.enter_async_context(Endpoint.serving(environment))
+        variables = routing.with_endpoint(variables, endpoint.shared_url)
     workers = Forks(
         hosted.prepare,
         hosted.load,
         environment,
         size=environment.concurrency or min(places, MOST_EPISODES),
         name="environment",
-        environment=credentials.environment((*credentials.job_variables(spec), *credentials.OF_THE_HUB)),
+        environment=variables,
         memory_gib=environment.worker_memory_gib,
         memory_field="environment.workerMemoryGib",
     )
@@ -53,4 +72,4 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
             "set reward.type: environment, or add a part of that type to reward.parts, with weight 0 if it is only to "
             "be reported",
         )
-    return workers, description
+    return Started(workers, description, endpoint)
