@@ -46,9 +46,9 @@ def known_keys(text: str) -> tuple[str, ...]:
     return tuple(match["password"] or match[0] for match in _KNOWN.finditer(text))
 
 
-def without_known_keys(text: str) -> str:
-    """The text with `HIDDEN` for each of its `known_keys`."""
-    return _KNOWN.sub(lambda match: (match["start"] or "") + HIDDEN, text)
+def without_known_keys(text: str, mask: str = HIDDEN) -> str:
+    """The text with `mask` for each of its `known_keys`."""
+    return _KNOWN.sub(lambda match: (match["start"] or "") + mask, text)
 
 
 def is_key_name(name: str) -> bool:
@@ -57,13 +57,13 @@ def is_key_name(name: str) -> bool:
     return _NAME.search(words) is not None and _ORDINARY_NAME.search(words) is None
 
 
-def without_keys(text: str) -> str:
-    """The text with `HIDDEN` for whatever may be a key."""
+def without_keys(text: str, mask: str = HIDDEN) -> str:
+    """The text with `mask` for whatever may be a key."""
 
     def hide_if(match: re.Match[str], is_key: object) -> str:
-        return match[0].removesuffix(match["value"]) + HIDDEN if is_key else match[0]
+        return match[0].removesuffix(match["value"]) + mask if is_key else match[0]
 
-    text = _CREDENTIALS.sub(HIDDEN, without_known_keys(text))
+    text = _CREDENTIALS.sub(mask, without_known_keys(text, mask))
     text = _PARAMETER.sub(lambda m: hide_if(m, is_key_name(m["name"]) or _SIGNATURE.search(m["name"])), text)
     return _ASSIGNMENT.sub(lambda m: hide_if(m, is_key_name(m["name"]) and m["name"] not in ("key", "token")), text)
 

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import logging
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from datetime import timedelta
@@ -42,7 +43,7 @@ from gvm_trainer.factory.engine import build_engine, check_auxiliary_models
 from gvm_trainer.leader import lead
 from gvm_trainer.process import stopping
 from gvm_trainer.process.hardware import survey
-from gvm_trainer.process.termination import as_invalid_input, termination_message
+from gvm_trainer.process.termination import as_invalid_input, print_traceback, termination_message
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_writer import job_to_run
@@ -59,6 +60,7 @@ _ALL_STOPPING = timedelta(seconds=60)
 @termination_message()
 def main() -> None:
     """Run one rank, and record how it ends."""
+    sys.excepthook = print_traceback
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     for client in ("httpx", "httpx2"):  # they would log every request for images, for samples, and to the model hub
         logging.getLogger(client).setLevel(logging.WARNING)

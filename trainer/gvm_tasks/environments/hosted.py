@@ -17,6 +17,7 @@ from gvm_tasks.environments import routing
 from gvm_tasks.rewards.score import as_number
 from gvm_tasks.rewards.snapshot import ObjectSnapshot, snapshot_of
 from gvm_tasks.workers import imports
+from gvm_tasks.workers.credentials import known_keys_masked
 from gvm_tasks.workers.imports import signature_of
 from gvm_tasks.workers.text import CallError, line, raised
 
@@ -129,7 +130,8 @@ class Hosted:
             text = str(result) if text is None else text
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the policy is told, and may try again
             has_begun = error.__traceback__ is not None and error.__traceback__.tb_next is not None
-            text, fault = str({"error": str(error)}), raised(error) if has_begun else ""
+            text = str({"error": known_keys_masked(str(error))})
+            fault = raised(error) if has_begun else ""
             transient = as_transient(error)
         return text[: max_result_characters(self._spec)], fault, has_begun, transient
 

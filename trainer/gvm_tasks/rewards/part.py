@@ -143,9 +143,7 @@ class Part:
 
     def _read(self, results: Sequence[Any]) -> list[Score | CallError]:
         return [
-            CallError(credentials.redacted(result, credentials.secrets()))
-            if isinstance(result, str)
-            else self._limited(Score(*result))
+            CallError(credentials.safe_to_record(result)) if isinstance(result, str) else self._limited(Score(*result))
             for result in results
         ]
 

@@ -11,7 +11,7 @@ import psutil
 from gvm_api import env
 from gvm_api.job_file.changes import settings
 from gvm_api.job_file.copies import is_argument, texts_in
-from gvm_api.keys import SHORTEST_KEY, is_key_name, known_keys
+from gvm_api.keys import SHORTEST_KEY, is_key_name, known_keys, without_keys, without_known_keys
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
 from gvm_api.spec.mirror import SECRETS, is_credential
@@ -27,6 +27,9 @@ OF_THE_HUB = ("HF_TOKEN", "HUGGING_FACE_HUB_TOKEN")
 """Rewards get these, to load models. Tools and agents do not, because they act on what the policy writes."""
 _DECLARED_KEY = re.compile(r"(^|_)((API|ACCESS|AUTH)_?(KEY|TOKEN)|PASSWORD)$")
 """How services name their credentials. Nothing else tells the learner what `envFrom` or a shell has passed to it."""
+MASK = "***"
+_ESCAPE = re.compile(r"(%[23][0-9A-Fa-f]|\\[nrt])")
+"""A separator in a quoted URL or in a `repr`. It ends with a letter or digit, and so hides where a key begins."""
 
 
 def job_variables(spec: JobSpec) -> tuple[str, ...]:
@@ -85,5 +88,21 @@ def _initial_environment() -> dict[str, str]:
 def redacted(text: str, values: Iterable[str]) -> str:
     """The text with *** for each of the values."""
     for value in sorted(filter(None, map(str.strip, values)), key=len, reverse=True):
-        text = text.replace(value, "***")
+        text = text.replace(value, MASK)
     return text
+
+
+def safe_to_record(text: str, hidden: Iterable[str] | None = None) -> str:
+    """A message or an exception without the `secrets`, and without whatever else looks like a key.
+
+    Users' code may have read a key from a file, so that only its form gives it away. A caller with many texts passes
+    the secrets as `hidden`.
+    """
+    without_secrets = redacted(text, secrets() if hidden is None else hidden)
+    return known_keys_masked(without_keys(without_secrets, MASK))
+
+
+def known_keys_masked(text: str) -> str:
+    """An exception's text with *** for each key of a well-known form."""
+    pieces = _ESCAPE.split(without_known_keys(text, MASK))
+    return "".join(without_known_keys(piece, MASK) for piece in pieces)

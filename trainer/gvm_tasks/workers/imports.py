@@ -12,6 +12,7 @@ from typing import Any
 from gvm_api import env
 from gvm_api.errors import SpecError
 from gvm_runs.disk.checksums import sha256
+from gvm_tasks.workers.credentials import safe_to_record
 from gvm_tasks.workers.text import UserCodeError
 
 _INSTALLED = "site-packages"
@@ -39,7 +40,7 @@ def _import_callable(path: str, *, field: str) -> Callable[..., Any]:
     try:
         target = getattr(importlib.import_module(module_name), name, None)  # a lazy module imports only now
     except (Exception, SystemExit) as error:  # importing a user's module may raise anything
-        cause = " ".join(f"{type(error).__name__}: {error}".split())
+        cause = " ".join(safe_to_record(f"{type(error).__name__}: {error}").split())
         raise UserCodeError(field, f"{module_name!r} in {path!r} cannot be imported ({cause})", _FIX) from error
     if not callable(target):
         raise SpecError(field, f"{module_name!r} has no function {name!r}", _FIX)

@@ -22,7 +22,7 @@ import psutil
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import as_transient
-from gvm_tasks.workers.credentials import redacted, secrets
+from gvm_tasks.workers.credentials import safe_to_record
 from gvm_tasks.workers.text import CallError, Cause, UserCodeError, raised, took_longer
 
 SIZE_BYTES = 8
@@ -84,7 +84,7 @@ def main(descriptor: int) -> None:
         handler, info = load(*arguments)
     except ValueError as error:
         cause = error.cause if isinstance(error, UserCodeError) else None
-        field, reason, fix = (redacted(part, secrets()) for part in SpecError.wrapping(error).args)
+        field, reason, fix = map(safe_to_record, SpecError.wrapping(error).args)
         connection.send(Reply(0, failure=reason, transient=as_transient(error), cause=cause, field=field, fix=fix))
         return
     is_concurrent = inspect.iscoroutinefunction(handler)

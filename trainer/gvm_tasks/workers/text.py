@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import Transient
-from gvm_tasks.workers.credentials import redacted, secrets
+from gvm_tasks.workers.credentials import safe_to_record
 
 _MAX_CHARACTERS = 300  # characters; an exception may quote a whole response
 
@@ -66,7 +66,7 @@ class CallError(Exception):
 
 def line(text: str) -> str:
     """The beginning of a text, without control characters and keys."""
-    begun = redacted(text[: 100 * _MAX_CHARACTERS], secrets())[: 10 * _MAX_CHARACTERS]  # all of it may be megabytes
+    begun = safe_to_record(text[: 100 * _MAX_CHARACTERS])[: 10 * _MAX_CHARACTERS]  # all of it may be megabytes
     shown = " ".join("".join(c if c.isprintable() else " " for c in begun).split())
     return shown if len(shown) <= _MAX_CHARACTERS else f"{shown[: _MAX_CHARACTERS - 1]}…"
 

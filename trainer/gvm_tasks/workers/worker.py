@@ -19,7 +19,7 @@ from typing import IO, Any, NamedTuple
 import psutil
 
 from gvm_api.outages import Transient
-from gvm_tasks.workers.credentials import redacted, secrets
+from gvm_tasks.workers.credentials import safe_to_record, secrets
 from gvm_tasks.workers.serve import SIZE_BYTES, Reply
 from gvm_tasks.workers.text import CallError, Cause, UserCodeError, took_longer
 
@@ -45,7 +45,7 @@ class LoadError(UserCodeError):
     """The handler cannot be loaded. `failure` says whether the cause is transient."""
 
     def __init__(self, reply: Reply) -> None:
-        super().__init__(*(redacted(str(part), secrets()) for part in (reply.field, reply.failure, reply.fix)))
+        super().__init__(*(safe_to_record(str(part)) for part in (reply.field, reply.failure, reply.fix)))
         self.failure = _error_of(reply)
 
     @property
@@ -171,9 +171,7 @@ class Worker:
                 self._last_reply = time.monotonic()
                 self._is_stuck |= reply.is_stuck
                 if not (waiting := self._calls.pop(reply.number).reply).done():
-                    waiting.set_result(
-                        reply._replace(failure=reply.failure and redacted(str(reply.failure), secrets()))
-                    )
+                    waiting.set_result(reply._replace(failure=reply.failure and safe_to_record(str(reply.failure))))
         except asyncio.IncompleteReadError, ConnectionError:
             self._is_stuck = True  # `_monitor` finds out why
         except ValueError, TypeError, KeyError, RecursionError:
@@ -229,7 +227,8 @@ def forward(pipe: IO[bytes], name: str) -> None:
             if num_bytes <= _OUTPUT_BYTES:
                 num_bytes += len(data)
                 too_much = f"{name} prints more than 1 MiB a minute; the rest of this minute is left out\n"
-                log.write(redacted(data.decode(errors="replace"), hidden) if num_bytes <= _OUTPUT_BYTES else too_much)
+                text = data.decode(errors="replace")
+                log.write(safe_to_record(text, hidden) if num_bytes <= _OUTPUT_BYTES else too_much)
 
 
 def resident_bytes(pid: int) -> int:

@@ -6,9 +6,12 @@ The operator and the local runner show this message. If it names such an error, 
 import errno
 import logging
 import os
+import sys
+import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from types import TracebackType
 
 from gvm_api import env
 from gvm_api.errors import InvalidInputError, SpecError, SpecProblem
@@ -17,6 +20,7 @@ from gvm_api.outages.errors import as_transient, with_causes
 from gvm_api.progress import Progress
 from gvm_api.trial import TRIAL, Check, as_line, refusal_line
 from gvm_runs.disk.storage import StorageError
+from gvm_tasks.workers.credentials import known_keys_masked
 
 logger = logging.getLogger(__name__)
 
@@ -70,6 +74,12 @@ def termination_message() -> Iterator[None]:
         raise
 
 
+def print_traceback(kind: type[BaseException], error: BaseException, frames: TracebackType | None) -> None:
+    """A `sys.excepthook` that masks keys, because the exception of a user's loss may be among the causes."""
+    text = "".join(traceback.format_exception(kind, error, frames))
+    print(known_keys_masked(text), end="", file=sys.stderr, flush=True)
+
+
 def report_to_doctor(check: str, finding: str, remedy: str) -> None:
     """Under `gvm doctor`, fail a check that the learner will not get to."""
     if os.environ.get(TRIAL) == "doctor":
@@ -91,7 +101,7 @@ def leave_result(last: Progress) -> None:
 
 
 def _message(error: Exception) -> str:
-    text = " ".join(str(error).split())
+    text = " ".join(known_keys_masked(str(error)).split())
     if isinstance(error, InvalidInputError):
         return f"{env.INVALID_INPUT}{text}"
     if isinstance(error, ServerError):
