@@ -53,6 +53,14 @@ class Agent:
         while True:
             messages += [(await self.ask(messages)).message, {"role": "user", "content": "Again."}]
 
+    async def play_a_game(self, messages: list[Any]) -> float:
+        """Ends after five invalid moves, with a point for each valid one."""
+        moves: list[str] = []
+        while moves.count("") < 5:
+            moves.append((await self.ask(messages)).message.content)
+            messages += [{"role": "assistant", "content": moves[-1]}, {"role": "user", "content": "Your move."}]
+        return len(moves) - moves.count("")
+
     async def retry_forever(self, messages: list[Any]) -> None:
         while True:
             await asyncio.gather(self.ask(messages, n=2), return_exceptions=True)

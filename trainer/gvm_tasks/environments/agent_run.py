@@ -19,8 +19,8 @@ from gvm_tasks.workers.worker import LostError, Worker
 class AgentRun:
     """The `EpisodeRunner` for `environment.agent`.
 
-    The first request beyond a limit gets an empty turn that is cut off, so that the agent can end in its own way. Later
-    ones are refused. If the agent raises an exception that follows from a mistake of the policy, its reward is 0.
+    Requests beyond a limit get empty turns that are cut off, so that the agent can end in its own way; see `overtime`.
+    If the agent raises an exception that follows from a mistake of the policy, its reward is 0.
     """
 
     spec: EnvironmentSpec

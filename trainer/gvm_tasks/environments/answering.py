@@ -9,6 +9,7 @@ from gvm_tasks.environments.chat_format import UnrenderableError
 from gvm_tasks.environments.chat_request import ChatRequest
 from gvm_tasks.environments.endpoint import PendingRequest, Refusal
 from gvm_tasks.environments.episodes import step_timeout
+from gvm_tasks.environments.overtime import Overtime
 from gvm_tasks.environments.recorder import Recorder, Turn
 from gvm_tasks.workers.text import took_longer
 
@@ -21,6 +22,7 @@ async def answer_requests(
 ) -> None:
     """Answer requests until the agent ends. Only a turn resets its time limit, so it cannot loop forever."""
     seconds = left = spec.step_timeout_seconds
+    overtime = Overtime(seconds)
     while True:
         begun, waiting = time.perf_counter(), asyncio.create_task(requests.get())
         answer: Turn | Refusal = Refusal("the episode has ended")
@@ -32,16 +34,16 @@ async def answer_requests(
                 return
             if not waiting.done() or left <= 0:
                 raise step_timeout(f"{took_longer(seconds)} between two turns")
-            answer = await _answer(waiting.result().request, recorder)
+            answer = await _answer(waiting.result().request, recorder, overtime)
             left = left - waited if isinstance(answer, Refusal) else seconds
         finally:
             if not waiting.cancel():
                 waiting.result().answer.set_result(answer)
 
 
-async def _answer(request: ChatRequest, recorder: Recorder) -> Turn | Refusal:
+async def _answer(request: ChatRequest, recorder: Recorder, overtime: Overtime) -> Turn | Refusal:
     if recorder.has_hit_limit:
-        return _LIMIT
+        return _NO_TURN if overtime.grants_turn() else _LIMIT
     requested = request.chat_template_kwargs or {}
     variables = {name: value for name, value in requested.items() if recorder.chat.takes_variable(name)}
     unused = {f"chat_template_kwargs.{name}" for name in requested.keys() - variables}

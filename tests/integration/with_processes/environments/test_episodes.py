@@ -293,6 +293,11 @@ def test_an_agent_is_judged_at_a_limit_whether_it_ends_by_itself_or_not(agent: P
     ]
 
 
+def test_a_game_keeps_its_score_at_a_limit(agent: Player) -> None:
+    rollout = agent.play("Left.", does="play_a_game")
+    assert (rollout.reward, rollout.finish_reason, rollout.episode.events) == (4, "length", {"turn_limit": 1})
+
+
 def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
     faults = [
         ({"does": "evaluate", "code": "time.sleep(600)"}, "timeout", "took longer than 3 s between two turns (env"),
