@@ -119,7 +119,10 @@ async def _play_episodes(
         except ValueError as error:
             say(_failure(error, request, name))
             return None
-        if environment_spec.agent is not None or not examples:
+        if environment_spec.agent is not None:
+            _warn_if_tools_are_refused(request, tokenizer, say)
+            return None
+        if not examples:
             return None
         say(Note("step", f"playing episodes of {name}", STEP_SECONDS))
         attempts: list[Attempt] = []
@@ -133,6 +136,15 @@ async def _play_episodes(
                 break
             attempts.append(Attempt(example, kind, rollout, endings.last))
         return attempts or None
+
+
+def _warn_if_tools_are_refused(request: Request, tokenizer: Tokenizer, say: Say) -> None:
+    """It is no error, because only an agent's requests show whether it has tools."""
+    from gvm_tasks.environments.chat_format import ChatFormat  # needs transformers
+
+    if (why := ChatFormat(request.spec, tokenizer).why_no_tools) is not None:
+        reason = f"{why.reason}, so the agent's requests are refused if they have tools"
+        say(SpecProblem(why.field, reason, f"if it uses tools, {why.fix}"))
 
 
 def _failure(error: ValueError, request: Request, name: str) -> SpecProblem | ValueError:

@@ -22,7 +22,8 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_tasks.environments.tool_calls import Tools as Tools
-from gvm_tasks.environments.tool_calls import family_of, with_declared_types
+from gvm_tasks.environments.tool_calls import with_declared_types
+from gvm_tasks.environments.turn_format import TurnFormat, recognise
 from gvm_tasks.prompts.template_date import TemplateDate
 
 Message = dict[str, Any]
@@ -59,16 +60,18 @@ class ChatFormat:
 
     def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, date: datetime | None = None) -> None:
         assert spec.environment is not None
-        trl_template = _trl_response_template(tokenizer)
-        self._why_no_tools = _set_templates(spec, tokenizer, trl_template)
-        if self._why_no_tools and spec.environment.agent is None:
-            raise self._why_no_tools
+        _require_chat_template(spec, tokenizer)
+        _compile_response_template(spec.model.response_template or tokenizer.response_template)
+        self.turn_format = recognise(tokenizer, spec.model)
+        self.why_no_tools = _set_templates(spec, tokenizer, self.turn_format)
+        """Why the model cannot call tools. None if it can."""
+        if self.why_no_tools and spec.environment.agent is None:
+            raise self.why_no_tools
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
         self._date, self._variables = TemplateDate(date), spec.model.chat_template_kwargs
         self._max_result_tokens = spec.environment.max_tool_result_tokens
         self._response_template = _compile_response_template(tokenizer.response_template)
-        usual = None if spec.model.response_template else trl_template or tokenizer.response_template
-        self._family = family_of(usual) if usual else None
+        usual, self._family = self.turn_format.response_template, self.turn_format.family
         if usual and self._family is not None:
             fields = {name: field_format for name, field_format in usual["fields"].items() if name != "tool_calls"}
             self._response_template = _compile_response_template(usual | {"fields": fields})
@@ -96,8 +99,8 @@ class ChatFormat:
         Raises:
             UnrenderableError: the template rejects the messages, or the model cannot call tools.
         """
-        if tools and self._why_no_tools:
-            raise UnrenderableError.wrapping(self._why_no_tools)
+        if tools and self.why_no_tools:
+            raise UnrenderableError.wrapping(self.why_no_tools)
         first_turn = next((at for at, message in enumerate(messages) if message["role"] == "assistant"), len(messages))
         safe = [self._escape_message(message, is_result=at > first_turn) for at, message in enumerate(messages)]
         ending = "continue_final_message" if messages[-1]["role"] == "assistant" else "add_generation_prompt"
@@ -207,24 +210,18 @@ class ChatFormat:
         return [token_id for piece in pieces for token_id in piece]
 
 
-def _trl_response_template(tokenizer: PreTrainedTokenizerBase) -> dict[str, Any] | None:
-    """TRL's response template for the chat template, also if the tokenizer has one of its own."""
-    with suppress(ValueError):  # TRL does not know the chat template
-        trl_templates.add_response_schema(tokenizer_copy := copy.copy(tokenizer))
-        template: dict[str, Any] = tokenizer_copy.response_template
-        return template
-    return None
-
-
-def _set_templates(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, trl_template: Any) -> SpecError | None:
-    """Give the tokenizer its two templates. Returns why the model cannot call tools, if it cannot."""
+def _require_chat_template(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> None:
     if not (tokenizer.chat_template and spec.dataset.use_chat_template):
         raise SpecError(
             "spec.environment",
             f"episodes are chats, but no chat template is applied for {spec.model.path}",
             "set spec.model.chatTemplate, and leave spec.dataset.useChatTemplate on",
         )
-    tokenizer.response_template = spec.model.response_template or tokenizer.response_template or trl_template
+
+
+def _set_templates(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, turn_format: TurnFormat) -> SpecError | None:
+    """Give the tokenizer its two templates. Returns why the model cannot call tools, if it cannot."""
+    tokenizer.response_template = turn_format.response_template
     if not trl_templates.supports_tool_calling(tokenizer):
         return SpecError(
             "spec.model.chatTemplate",
@@ -234,7 +231,7 @@ def _set_templates(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, trl_templa
     if not trl_templates.is_chat_template_prefix_preserving(tokenizer):
         with suppress(ValueError):  # TRL has no variant of it, so every turn begins a new sequence
             tokenizer.chat_template = trl_templates.get_training_chat_template(tokenizer) or tokenizer.chat_template
-    if tokenizer.response_template is None:
+    if not turn_format.reads_calls:
         return SpecError(
             "spec.model.responseTemplate",
             f"is missing, and it is not known how {spec.model.path} writes calls of tools",

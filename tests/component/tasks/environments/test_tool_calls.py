@@ -108,6 +108,8 @@ def calls_in(message: dict[str, Any]) -> list[tuple[str, Any]]:
 def test_calls_are_read_as_vllm_reads_them_but_with_declared_types(template: str) -> None:
     (_, tool_parser, reasoning_parser), (_, tokenizer) = SERVED[template], chat_of(template)
     parser = ParserManager.get_parser(tool_parser, reasoning_parser, enable_auto_tools=True)
+    recognised = chat_of(template)[0].turn_format
+    assert (recognised.tool_call_parser, recognised.reasoning_parser) == (tool_parser, reasoning_parser)
     request = ChatCompletionRequest(model="policy", messages=GO, tools=TOOLS, tool_choice="auto")
     served = {}
     for turn in TURNS[template]:
