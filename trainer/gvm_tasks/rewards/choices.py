@@ -24,6 +24,9 @@ _WITH_DASH = re.compile(r"(?P<letter>[A-J]) [-–—] (?!.*\b[A-J]\b)(?P<value>.
 _REMARK = re.compile(r"(?:is|was|seems|must|should|would|as|because|since|which) ")
 _TOKEN = re.compile(r"[\d.]*\d|\\?[^\W\d]+|[^\s.,{}]")
 _LETTER = re.compile(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*")
+_SMALL_LABEL = re.compile(r"(?P<before>(?:\\text\{|[( ])*)(?P<letter>[a-j])(?P<after>[).} ]*|[).:] +[^-+*/^= ].*)")
+_ANNOUNCEMENT = re.compile(r"(?is).*(?:answer|boxed|####)")
+_SEQUEL = re.compile(r"(?:[\s$}).:,;]|\\[)\]])*(?:(?i:or|and|maybe|perhaps) )*(?P<text>(?:[A-J]\. )?.*?)(?:\. |$)")
 
 type Comparison = Callable[[str, str], bool]
 
@@ -35,11 +38,14 @@ class RightChoice(NamedTuple):
     letter: str
     value: str
     others: Mapping[str, str]
+    question: str
+    """The text that offers the choices, without them."""
 
     def is_chosen(
         self, readings: Sequence[str], gives: Callable[[str], bool], is_spelt: Comparison, is_equal: Comparison
     ) -> bool:
         """Whether a response `gives` its value or its letter, and none of the response's readings names another."""
+        readings = [self._with_capital(each, is_equal) for each in readings]
         letters = {self.letter, self.letter.upper()}
         readings = [each if is_spelt(self.value, each) else _with_label(each) for each in readings]
         stated = [value for letter, value in map(letter_and_value, readings) if letter in letters]
@@ -48,6 +54,30 @@ class RightChoice(NamedTuple):
         if not is_named and (not stated or any(_goes_with(self.value, value) for value in stated)):  # not "B. 99"
             is_named = any(map(gives, {self.answer, self.value, *letters, f"{self.letter}. {self.value}"}))
         return is_named and not any(self._names_other(reading, is_spelt, is_equal) for reading in readings)
+
+    def has_label(self, reading: str) -> bool:
+        """Whether a reading has this choice's letter, alone or with a value."""
+        letter, _ = letter_and_value(_with_label(reading))
+        return letter.upper() == self.letter.upper()
+
+    def is_followed_by_other(self, reply: str, readings: Sequence[str], is_spelt: Comparison) -> bool:
+        """Whether the sentence after the answer is nothing but another choice, as in "The answer is B. 9"."""
+        for reading in readings:
+            sequel = _sequel(reply, reading)
+            letter, value = letter_and_value(sequel)
+            if not sequel or is_spelt(self.value, sequel):
+                continue
+            is_other_letter = letter == value and letter in map(str.upper, self.others)
+            if is_other_letter or any(is_spelt(other, value) for other in self.others.values()):
+                return True
+        return False
+
+    def _with_capital(self, reading: str, is_equal: Comparison) -> str:
+        """Turns b into B, unless b is the value of a choice."""
+        label = _SMALL_LABEL.fullmatch(reading)
+        if label is None or any(is_equal(value, label["letter"]) for value in (self.value, *self.others.values())):
+            return reading
+        return label["before"] + label["letter"].upper() + label["after"]
 
     def _names_other(self, reading: str, is_spelt: Comparison, is_equal: Comparison) -> bool:
         """If two choices have one value, as 2/4 and 1/2 do, their spelling decides."""
@@ -69,6 +99,18 @@ def _with_label(reading: str) -> str:
     return f"{pair['letter']}. {pair['value']}" if pair else reading
 
 
+def _sequel(reply: str, reading: str) -> str:
+    """The sentence that follows a reading of the declared answer: on its line, or as the only further line."""
+    announcement = _ANNOUNCEMENT.match(reply)
+    declared = reply[announcement.end() if announcement else 0 :]
+    if (found := re.search(rf"(?<!\w){re.escape(reading)}(?!\w)", declared)) is None:
+        return ""
+    line, _, later = declared[found.end() :].strip().partition("\n")
+    rest = line if "\n" in later or re.search(r"\w", line) else f"{line} {later}"
+    sequel = _SEQUEL.match(rest[:_LONGEST_VALUE])
+    return trimmed(sequel["text"]) if sequel else ""
+
+
 def letter_and_value(answer: str) -> tuple[str, str]:
     r"""("B", "12") for "(B) 12", ("B", "B") for \text{B}, and ("", "12") for 12."""
     if labelled := LABELLED.fullmatch(answer):
@@ -82,6 +124,11 @@ def offered_choices(text: str) -> dict[str, str]:
     Example:
         offered_choices("Which is prime?\nA. 4  B. 7") == {"A": "4", "B": "7"}
     """
+    return _choices_and_question(text)[0]
+
+
+def _choices_and_question(text: str) -> tuple[dict[str, str], str]:
+    """`offered_choices`, and the text before and after them."""
     text = text[-_LAST_CHARACTERS:]
     runs = [run for run in _runs(list(_LABEL.finditer(text))) if len(run) > 1]
     # The A of a choice such as "Vitamin A." begins a run inside the real one.
@@ -89,7 +136,10 @@ def offered_choices(text: str) -> dict[str, str]:
     ends = [*(label.start() for label in labels[1:]), len(text)]
     values = [_first_line(text[label.end() : end]) for label, end in zip(labels, ends, strict=False)]
     values[-1:] = [trimmed(_NEXT_SENTENCE.split(value)[0]) for value in values[-1:]]
-    return dict(zip(map(_letter, labels), values, strict=True)) if all(values) else {}
+    if not (values and all(values)):
+        return {}, text
+    before, after = text[: labels[0].start()], text[labels[-1].end() :].partition(values[-1])[2]
+    return dict(zip(map(_letter, labels), values, strict=True)), f"{before}\n{after}"
 
 
 def right_choice(texts: Sequence[str], answer: str, comparisons: Sequence[Comparison]) -> RightChoice | None:
@@ -98,7 +148,9 @@ def right_choice(texts: Sequence[str], answer: str, comparisons: Sequence[Compar
     The `comparisons` go from strict to lenient. None if the answer is no choice, or could be several.
     """
     letter, value = letter_and_value(answer)
-    for choices in filter(None, map(offered_choices, texts)):
+    offers = [_choices_and_question(text) for text in texts]
+    question = "\n".join(dict.fromkeys(line for _, rest in offers for line in rest.split("\n")))
+    for choices in (choices for choices, _ in offers if choices):
         if value in choices and value in (each.strip("() ") for each in choices.values()):
             return None  # with "A. B  B. C", the answer B has two readings
         # With the choices "A. e" to "E. 5", the answer e is a value.
@@ -106,7 +158,7 @@ def right_choice(texts: Sequence[str], answer: str, comparisons: Sequence[Compar
         by_letter = [each for each in choices if each.upper() == letter.upper() and not is_value]
         by_value = ([each for each in choices if is_same(value, choices[each])] for is_same in comparisons)
         if len(found := by_letter or next(filter(None, by_value), [])) == 1:
-            return RightChoice(answer, found[0], choices.pop(found[0]), choices)
+            return RightChoice(answer, found[0], choices.pop(found[0]), choices, question)
     return None
 
 

@@ -147,3 +147,71 @@ def test_a_letter_may_follow_its_value_or_precede_a_dash(given, is_right, answer
 def test_a_value_that_fits_two_choices_names_neither():
     question = "How long?\nA. 0.5\nB. 50\nC. 5 m\nD. 5 cm"
     assert [boxed(question, given, "D") for given in ("5", "5 cm", "D. 5")] == [False, True, True]
+
+
+@pytest.mark.parametrize(
+    ("stem", "value", "accepted", "rejected"),
+    [
+        (
+            "Which expression is equivalent to 29(x+14)?",
+            "29x+406",
+            ["29x+406", "406 + 29x", r"29 \cdot x+406", "29(x+14)=29x+406"],
+            ["29(x+14)", r"29\left(x + 14\right)", "29(14+x)", "(x+14)29", r"1 \cdot 29(x+14)", "29(x+14)+0"],
+        ),
+        ("Factor $x^2-1$.", "(x-1)(x+1)", ["(x+1)(x-1)"], ["x^2-1", "x^{2} - 1", "-1+x^2", "y=x^2-1"]),
+        ("Factor x² − 1.", "(x-1)(x+1)", ["(x-1)(x+1)"], ["x^2-1"]),
+        ("Factor ab + ac.", "a(b+c)", ["a(c+b)"], ["ab+ac", "ac+ab"]),
+        ("¿Cuál es equivalente a 2(x+3)?", "2x+6", ["6+2x"], ["2(x+3)", "2(3+x)"]),
+        ("与2(x+3)相等的是？", "2x+6", ["2x+6"], ["2(x+3)"]),
+        ("Which is the simplest form of 6/8?", r"\frac{3}{4}", ["3/4", r"\frac34", "0.75"], ["6/8", r"\dfrac{6}{8}"]),
+        (r"Simplify \(\sqrt{8}\).", r"2\sqrt{2}", [r"2\sqrt2"], [r"\sqrt{8}", r"\sqrt8"]),
+        ("17. Which equals 0.5?", "1/2", [r"\frac{1}{2}"], ["0.5", "0.50", ".5"]),
+        ("Which is 0.5?", "1/2", ["1/2"], ["0.5"]),
+        ("What is 1/4 + 1/4?", "1/2", ["1/2", "0.5"], ["1/4+1/4"]),
+        ("Which equation is equivalent to 2x+3=7?", "2x=4", ["2x=4"], ["2x+3=7"]),
+        # In these, the right answer only happens to be in the question.
+        ("Which is the largest of 3, 7 and 5?", "7", ["7", "7.0"], []),
+        ("Which is larger, 1/2 or 1/3?", r"\frac{1}{2}", ["1/2", "0.5"], []),
+        ("A square of area 16 has 4 sides of equal length. How long is one?", "4 cm", ["4", "4 cm"], []),
+        ("A jug has 0.5 litres, and fills 2 cups. What share does one get?", "1/2", ["0.5"], []),
+        ("Simplify (x+1)^2/(x+1).", "x+1", ["x+1", "1+x"], ["(x+1)^2/(x+1)"]),
+        ("Solve 0.5x = 0.25.", "1/2", ["0.5", "x=0.5"], []),
+    ],
+)
+@pytest.mark.parametrize("layout", ["{}\nA. {}\nB. 99\nPut the letter in a box.", "A. {1}\nB. 99\n{0}"])
+def test_a_copy_of_the_question_names_no_choice(stem, value, accepted, rejected, layout):
+    question, accepted = layout.format(stem, value), ["A", *accepted]
+    for answer in ("A", value):
+        assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted
+
+
+@pytest.mark.parametrize(
+    ("ending", "is_right"),
+    [
+        *((each, False) for each in ("B. 9", "**B**. 9.", "B.\n9", "B. C", "B. Or C.", "8. C", "B. C. 9", "b. 9")),
+        *((each, False) for each in (r"$\boxed{B}$. 9", r"\boxed{B} 9", "B. 9. That is all.", "B. 99", "c")),
+        *(
+            (each, True)
+            for each in ("B. 8", "B. 9 is too large.", "B. 8 - 1 = 7", "B.\nA. 7 is too small.", "b", "(b)")
+        ),
+        *((each, True) for each in ("b. 8", "8. B", "B. A sum is larger than its parts.", "B.\nA. 7\nB. 8\nC. 9")),
+    ],
+)
+def test_a_response_that_names_two_choices_is_wrong(ending, is_right):
+    reward = MathReward(offers=["What is 5 + 3?\nA. 7\nB. 8\nC. 9\nD. 99"])
+    assert reward(f"Is it 9? No. The answer is {ending}", "B") == is_right
+
+
+@pytest.mark.parametrize(
+    ("question", "answer", "accepted", "rejected"),
+    [
+        ("Which?\nA. 7\nB. 8", "B", ["b", "(b)", "b. 8"], ["a", "b. 7", "a. 8"]),
+        ("Which?\nA. 7\nB. 8", "8", ["b"], ["a"]),
+        ("If a < b, which is larger?\nA. b\nB. a", "A", ["A", "b"], ["B", "a"]),
+        ("If a < b, which is smaller?\nA. b\nB. 2b", "B", ["B"], ["b"]),
+        ("What is 4 + 4?", "B", ["B"], ["b"]),
+    ],
+)
+def test_a_small_letter_names_its_choice_unless_it_is_a_value(question, answer, accepted, rejected):
+    assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted
+    assert [each for each in (*accepted, *rejected) if ExactReward(offers=[question])(each, answer)] == accepted

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.built_in import BuiltInReward, as_one_list, references
-from gvm_tasks.rewards.choices import right_choice
+from gvm_tasks.rewards.choices import RightChoice, right_choice
 from gvm_tasks.rewards.math import markdown, statements, tex
 from gvm_tasks.rewards.math.answers import expected_answer, readings, single_letter
 from gvm_tasks.rewards.math.calculus import closed_form
 from gvm_tasks.rewards.math.counted_nouns import Question, without_counted_noun
 from gvm_tasks.rewards.math.digits import ascii_digits
 from gvm_tasks.rewards.math.references import is_written_list
+from gvm_tasks.rewards.math.repeats import repeats_question
 
 if TYPE_CHECKING:
     from gvm_tasks.rewards.pattern import AnswerPattern
@@ -57,12 +58,20 @@ class MathReward(BuiltInReward):
         expected = markdown.plain(expected_answer(ascii_digits(reference)))
         with suppress(RecursionError):
             if choice := right_choice(self.offers, tex.normalise(expected), [_is_same_text, self.load()]):
-                short = [markdown.plain(each) for each in self._readings(text) if len(each) <= _LONGEST_ANSWER]
-                gives, matches = partial(self._gives, text), partial(self.load(), require_order=self.require_order)
-                return choice._replace(answer=expected).is_chosen(
-                    list(map(tex.normalise, short)), gives, _is_same_text, matches
-                )
+                return self._chooses(text, choice._replace(answer=expected))
         return self._gives(text, expected)
+
+    def _chooses(self, text: str, choice: RightChoice) -> bool:
+        short = [markdown.plain(each) for each in self._readings(text) if len(each) <= _LONGEST_ANSWER]
+        matches = partial(self.load(), require_order=self.require_order)
+        if not choice.is_chosen(list(map(tex.normalise, short)), partial(self._gives, text), _is_same_text, matches):
+            return False
+        if self.pattern is None and choice.is_followed_by_other(markdown.plain(text), short, _is_same_text):
+            return False
+        if any(choice.has_label(tex.normalise(each)) for each in short):
+            return True
+        has_value = partial(matches, choice.value)
+        return not any(repeats_question(each, choice.value, choice.question, has_value) for each in short)
 
     def _gives(self, text: str, expected: str) -> bool:
         is_equal = self.load()
