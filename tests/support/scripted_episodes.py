@@ -12,6 +12,7 @@ from trl import chat_template_utils
 
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import Constraint
 from gvm_tasks.datatypes.prompt import Prompt
 
 END = "<|im_end|>"
@@ -56,14 +57,16 @@ class Scripted:
     max_tokens: int = 2000
     drawn: list[Completion] = field(default_factory=list)
 
-    async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
+    async def __call__(
+        self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None, constraint: Constraint | None = None
+    ) -> Completion:
         text = self.turns[min(len(self.drawn), len(self.turns) - 1)] + self.tokenizer.eos_token
         merged, apart = self.tokenizer.convert_tokens_to_ids("is"), self.tokenizer.convert_tokens_to_ids(["i", "s"])
         ids = [each for token in self.tokenizer.encode(text) for each in (apart if token == merged else [token])]
         kept = ids[:max_tokens]
         self.drawn.append(
             Completion(
-                request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens),
+                request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, constraint=constraint),
                 token_ids=np.array(kept, np.int32),
                 logprobs=-np.arange(1, len(kept) + 1, dtype=np.float32),
                 finish_reason="stop" if kept == ids else "length",

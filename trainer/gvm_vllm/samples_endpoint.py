@@ -8,9 +8,10 @@ strings, and the engine's output is kept as plain lists until the row is finishe
 """
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
+import msgspec
 from starlette.datastructures import State
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, PlainTextResponse
@@ -18,10 +19,12 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from vllm.exceptions import RetryableRequestError, VLLMClientError
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
+from gvm_tasks.datatypes.constraint import ConstraintError
 from gvm_vllm import fingerprints_endpoint, samples_wire
 from gvm_vllm.engine_facts import describe, num_processed
 from gvm_vllm.image_inputs import ImageInputs
-from gvm_vllm.samples_wire import BadCallError, Call, EndLine, ErrorLine, Options, SampleLine
+from gvm_vllm.samples_grammar import NO_TOKEN_FITS, Grammars
+from gvm_vllm.samples_wire import Allowed, BadCallError, Call, EndLine, ErrorLine, Options, SampleLine
 from gvm_vllm.served_adapter import policy_adapter
 
 if TYPE_CHECKING:
@@ -40,6 +43,7 @@ class SamplesEndpoint:
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
+        self._grammars: Grammars | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
@@ -56,10 +60,11 @@ class SamplesEndpoint:
 
     async def _sample(self, scope: Scope, receive: Receive, send: Send) -> None:
         state = scope["app"].state
+        self._grammars = self._grammars or Grammars(state.engine_client)
         try:
             options = samples_wire.read_options(scope["query_string"])
             call = samples_wire.read_call(await _read_body(Request(scope, receive)), state.engine_client.model_config)
-            answer = _Answer(state, call, options)
+            answer = _Answer(state, call, options, self._grammars)
         except (BadCallError, VLLMClientError) as error:
             line = " ".join(str(error).split())
             await PlainTextResponse(f"{line}\n", status_code=400)(scope, receive, send)
@@ -72,8 +77,9 @@ class SamplesEndpoint:
 class _Answer:
     """A call in progress: one task per row, whose lines go into one queue."""
 
-    def __init__(self, state: State, call: Call, options: Options) -> None:
+    def __init__(self, state: State, call: Call, options: Options, grammars: Grammars) -> None:
         self._engine: EngineClient = state.engine_client
+        self._grammars = grammars
         self._call, self._options, self._adapter = call, options, policy_adapter(state)
         self._params = [_sampling_params(call, row) for row in range(len(call.rows))]
         self._inputs = ImageInputs(self._engine, call)
@@ -122,6 +128,8 @@ class _Answer:
     async def _draw(self, row: int) -> None:
         try:
             line = await self._generate_after_pauses(row)
+        except ConstraintError as error:
+            line = ErrorLine(row, str(error), is_refused=True)
         except Exception as error:  # noqa: BLE001  # the client must learn of every failure
             line = ErrorLine(row, f"{type(error).__name__}: {error}")
         self._lines.put_nowait(samples_wire.write_line(line))
@@ -151,12 +159,28 @@ class _Answer:
         return was_paused
 
     async def _generate(self, row: int) -> SampleLine | ErrorLine:
+        constraint = self._call.constraint(row)
+        grammar = None if constraint is None else await self._grammars.of(constraint)
+        if grammar is None:
+            return _line(row, await self._ask_engine(row))
+
+        self._params[row].structured_outputs = grammar.params()
+        output = await self._ask_engine(row, reasoning_ended=True)  # the grammar itself lets the model reason
+        if output.finish_reason == "error":  # the engine has drawn a token that the grammar rejects
+            raise ConstraintError(NO_TOKEN_FITS)
+        line = _line(row, output)
+        if isinstance(line, ErrorLine):
+            return line
+        allowed = await self._grammars.allowed(grammar, self._params[row], output.token_ids)
+        return msgspec.structs.replace(line, allowed=Allowed(allowed.sets, allowed.indices.tolist()))
+
+    async def _ask_engine(self, row: int, **options: Any) -> CompletionOutput:
         prompt, _ = self._call.rows[row]
         inputs = await self._inputs.engine_input(prompt)
-        options = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
+        options |= {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
         async for output in self._engine.generate(inputs, self._params[row], f"{self._name}-{row}", **options):
-            line = _line(row, output.outputs[0])
-        return line
+            last = output.outputs[0]
+        return last
 
 
 def _line(row: int, output: CompletionOutput) -> SampleLine | ErrorLine:

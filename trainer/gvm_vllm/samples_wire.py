@@ -13,6 +13,8 @@ from urllib.parse import parse_qsl
 import msgspec
 import numpy as np
 
+from gvm_tasks.datatypes.constraint import Constraint
+
 MAX_ROWS = 16_384
 MAX_BODY_BYTES = 256 * 1024 * 1024
 
@@ -45,6 +47,14 @@ class Call(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """PNG files, in base64."""
     places: list[list[tuple[_Natural, _Natural, _Natural]]] = []
     """For each prompt, or for none: (index into `images`, start, end) of the placeholders of each of its images."""
+    constraints: list[Constraint] = []
+    row_constraints: list[_Natural | None] = []
+    """For each row, or for none: an index into `constraints`, if it has one."""
+
+    def constraint(self, row: int) -> Constraint | None:
+        """The constraint of a row."""
+        index = self.row_constraints[row] if self.row_constraints else None
+        return None if index is None else self.constraints[index]
 
     def limit(self, row: int) -> int:
         """The longest response of a row."""
@@ -60,6 +70,13 @@ class Options(msgspec.Struct, frozen=True):
     """Number of rows at the beginning that go before other waiting rows."""
 
 
+class Allowed(msgspec.Struct, frozen=True):
+    """The `AllowedTokens` of a row. `sets` are in base64."""
+
+    sets: Sequence[bytes]
+    indices: Sequence[int]
+
+
 class SampleLine(msgspec.Struct, frozen=True):
     """A finished row. `logprobs` are float32, little-endian, in base64."""
 
@@ -71,13 +88,17 @@ class SampleLine(msgspec.Struct, frozen=True):
     """The labels of the weights that drew it, in their order."""
     switches: list[int] = []
     """For each label but the first, how many tokens came before it."""
+    allowed: Allowed | msgspec.UnsetType = msgspec.UNSET
+    """Only if a grammar was applied."""
 
 
-class ErrorLine(msgspec.Struct, frozen=True):
-    """A row that was not drawn, and why. Another attempt may succeed."""
+class ErrorLine(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A row that was not drawn, and why."""
 
     row: int
     error: str
+    is_refused: bool = False
+    """Whether its constraint is at fault. Otherwise another attempt may succeed."""
 
 
 class EndLine(msgspec.Struct, frozen=True):
@@ -120,6 +141,11 @@ def read_call(body: bytes, limits: ModelLimits) -> Call:
             raise BadCallError(f"prompts[{index}] holds token id {largest}; the vocabulary has {vocab_size} tokens")
     if len(call.row_max_tokens) not in (0, len(call.rows)):
         raise BadCallError(f"row_max_tokens has {len(call.row_max_tokens)} entries; there are {len(call.rows)} rows")
+    if len(call.row_constraints) not in (0, len(call.rows)):
+        raise BadCallError(f"row_constraints has {len(call.row_constraints)} entries; there are {len(call.rows)} rows")
+    for row, number in enumerate(call.row_constraints):
+        if number is not None and number >= len(call.constraints):
+            raise BadCallError(f"row_constraints[{row}] is {number}; there are {len(call.constraints)} constraints")
     if len(call.places) not in (0, len(call.prompts)):
         raise BadCallError(f"places has {len(call.places)} entries; there are {len(call.prompts)} prompts")
     for index, (prompt, places) in enumerate(zip(call.prompts, call.places, strict=False)):

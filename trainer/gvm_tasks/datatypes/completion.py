@@ -1,7 +1,9 @@
 """A request for one response, and the tokens that a server drew for it."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Self
 
+from gvm_tasks.datatypes.constraint import AllowedTokens, Constraint
 from gvm_tasks.datatypes.samples import FinishReason, Logprobs, TokenIds
 from gvm_tasks.images.placement import ModelInput
 
@@ -14,6 +16,7 @@ class SampleRequest:
     seed: int
     max_tokens: int | None = None
     """Longest response of this sample, if it is to be shorter than that of the others."""
+    constraint: Constraint | None = None
     server: str = ""
     """URL of a server that has the beginning of the tokens in its cache. It is preferred to others."""
 
@@ -32,6 +35,18 @@ class Completion:
     """For each later version: how many tokens came before it, and the version."""
     server: str = ""
     """URL of the server that drew it."""
+    allowed: AllowedTokens | None = None
+    """What the request's constraint allowed. `logprobs` are renormalised over that. None if there was no grammar."""
+
+    def stopped_after(self, num_tokens: int) -> Self:
+        """The completion as if the server had met a stop text with this many tokens."""
+        return replace(
+            self,
+            token_ids=self.token_ids[:num_tokens],
+            logprobs=self.logprobs[:num_tokens],
+            allowed=None if self.allowed is None else self.allowed[:num_tokens],
+            finish_reason="stop",
+        )
 
     @property
     def versions(self) -> list[int]:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from gvm_tasks.datatypes.completion import Completion
+from gvm_tasks.datatypes.constraint import Constraint
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
 from gvm_tasks.images.placement import ModelInput
@@ -20,8 +21,14 @@ class Generate(Protocol):
         """Number of tokens that may follow the prompt in this rollout."""
         ...
 
-    async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
-        """Let the policy continue the token IDs, by at most `max_tokens` or else `self.max_tokens`."""
+    async def __call__(
+        self, token_ids: ModelInput, seed: int, max_tokens: int | None = None, constraint: Constraint | None = None
+    ) -> Completion:
+        """Let the policy continue the token IDs, by at most `max_tokens` or else `self.max_tokens`.
+
+        Raises:
+            ConstraintError: the server cannot follow the constraint. Other requests are not affected.
+        """
         ...
 
 

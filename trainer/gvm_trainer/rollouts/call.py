@@ -10,10 +10,11 @@ import httpx2
 
 from gvm_api.outages.errors import with_causes
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import ConstraintError
 from gvm_trainer.rollouts.dispatcher import Dispatcher
 from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
 from gvm_trainer.rollouts.servers import RolloutError, Server, ServerError, ServerGoneError
-from gvm_trainer.rollouts.stream import CallEnd, Row
+from gvm_trainer.rollouts.stream import CallEnd, Drawn, Row
 
 Endpoint = Callable[..., AsyncGenerator[Completion | NotDrawn]]
 """`samples_api.stream`, with only the server's URL, the requests and `num_urgent` left to give."""
@@ -29,7 +30,7 @@ class ServerCall:
     num_places: int
     is_pinned: bool
 
-    async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion] | CallEnd]:
+    async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[Drawn | CallEnd]:
         """Yield samples as they finish, and finally a CallEnd if some were not drawn. Each sample frees its place."""
         server = self.server
         try:
@@ -49,7 +50,7 @@ class ServerCall:
             counts = not is_lost and not (suspect and server.num_failures > 1)
             yield CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts, suspect=suspect)
 
-    async def _draw_from_expected_weights(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion]]:
+    async def _draw_from_expected_weights(self, rows: Sequence[Row]) -> AsyncGenerator[Drawn]:
         """Yield samples from the expected weights. If the server has other weights, restore them once and ask again."""
         dispatcher, server = self.dispatcher, self.server
         left = {id(row.request): row for row in rows}
@@ -64,6 +65,9 @@ class ServerCall:
                         break  # the other samples come from the same weights
                     row = left.pop(id(answer.request))
                     self._release(1)
+                    if isinstance(answer, NotDrawn) and answer.is_refused:
+                        yield row, ConstraintError(answer.cause)
+                        continue
                     if isinstance(answer, NotDrawn):
                         why_not_drawn = answer.cause
                         continue

@@ -43,6 +43,8 @@ class NotDrawn:
     cause: str
     is_unversioned: bool = False
     """Whether the server does not know the policy version of its weights, because a weight sync was interrupted."""
+    is_refused: bool = False
+    """Whether its constraint is at fault, so that no other attempt would succeed."""
 
 
 async def raise_for_status(url: str, response: httpx2.Response) -> None:

@@ -8,6 +8,7 @@ unless the stream ends with an error. Samples received before an error are valid
 import asyncio
 import base64
 from collections.abc import AsyncGenerator, Sequence
+from dataclasses import asdict
 from typing import Any
 
 import httpx2
@@ -15,6 +16,7 @@ import numpy as np
 from pydantic_core import from_json
 
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import FORCED, AllowedTokens, Constraint, shared
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_trainer.rollouts import messages
@@ -31,6 +33,9 @@ HEARTBEAT_SECONDS = 10.0
 
 _BYTES_PER_TOKEN = 32
 """Upper bound for a token's ID and log-probability in the response."""
+
+_BYTES_PER_SET = 2**16
+"""Upper bound for the allowed tokens at one position: a bit for each of 390,000 tokens, in base64."""
 
 _NO_STOP = Stop()
 
@@ -101,7 +106,15 @@ def call_body(requests: Sequence[SampleRequest], params: SamplingParams, stop: S
         "row_max_tokens": limits,
         "images": [base64.b64encode(image.png()).decode() for image in images],
         "places": places if images else [],
+        **_constraints(requests),
     }
+
+
+def _constraints(requests: Sequence[SampleRequest]) -> dict[str, Any]:
+    """The call's fields for constraints, each of which is sent only once."""
+    numbers: dict[Constraint, int] = {}
+    of_rows = [r.constraint and numbers.setdefault(r.constraint, len(numbers)) for r in requests]
+    return {"constraints": list(map(asdict, numbers)), "row_constraints": of_rows} if numbers else {}
 
 
 class AnswerReader:
@@ -110,7 +123,8 @@ class AnswerReader:
     def __init__(self, requests: Sequence[SampleRequest], *, max_tokens: int) -> None:
         self._missing = dict(enumerate(requests))
         self._num_rows = len(requests)
-        self._longest_line = 4096 + _BYTES_PER_TOKEN * max_tokens
+        has_sets = any(request.constraint for request in requests)
+        self._longest_line = 4096 + (_BYTES_PER_TOKEN + _BYTES_PER_SET * has_sets) * max_tokens
         self._rest = b""
         self._has_ended = False
 
@@ -151,7 +165,7 @@ class AnswerReader:
 
 def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | NotDrawn:
     if "error" in fields:
-        return NotDrawn(request=request, cause=str(fields["error"]))
+        return NotDrawn(request=request, cause=str(fields["error"]), is_refused=bool(fields.get("is_refused")))
     versions: list[int] = []
     for label in fields["weight_versions"]:
         if label != messages.INITIAL_VERSION and not label.removeprefix("-").isdecimal():
@@ -174,4 +188,13 @@ def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | No
         finish_reason=finish_reason,
         policy_version=versions[0],
         switches=tuple(zip(map(int, fields.get("switches", ())), versions[1:], strict=True)),
+        allowed=_read_allowed(fields["allowed"], len(token_ids)) if "allowed" in fields else None,
     )
+
+
+def _read_allowed(fields: dict[str, Any], num_tokens: int) -> AllowedTokens:
+    sets = tuple(shared(base64.b64decode(each, validate=True)) for each in fields["sets"])
+    indices = np.fromiter(fields["indices"], np.int32)
+    if len(indices) != num_tokens or np.any((indices < FORCED) | (indices >= len(sets))):
+        raise ValueError(f"allowed tokens that do not fit {num_tokens} tokens and {len(sets)} sets")
+    return AllowedTokens(sets, indices)

@@ -14,6 +14,7 @@ from functools import partial
 from typing import NamedTuple, Protocol, Self
 
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import ConstraintError
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import placed_in
 from gvm_trainer.rollouts.servers import RolloutError
@@ -54,6 +55,10 @@ class Row:
         return self.turn < other.turn
 
 
+type Drawn = tuple[Row, Completion | ConstraintError]
+"""A sample with its final answer."""
+
+
 @dataclass(slots=True)
 class CallEnd:
     """Why a call ended without drawing all its samples."""
@@ -69,7 +74,7 @@ class CallEnd:
 class Call(Protocol):
     """A call to one server that has room for its samples."""
 
-    def draw(self, rows: Sequence[Row]) -> AsyncIterator[tuple[Row, Completion] | CallEnd]:
+    def draw(self, rows: Sequence[Row]) -> AsyncIterator[Drawn | CallEnd]:
         """Yield samples as they finish, and at the end a CallEnd if some were not drawn."""
 
     def close(self) -> None:
@@ -162,6 +167,7 @@ class SampleStream:
 
         Raises:
             RolloutError: a server rejects it, it failed more than `retries` times, or there was no server for too long.
+            ConstraintError: a server cannot follow its constraint.
         """
         self.num_asked += 1
         row = Row(request, asyncio.get_running_loop().create_future(), turn=(not is_urgent, self.num_asked))
@@ -201,7 +207,9 @@ class SampleStream:
                 row, completion = answer
                 del left[row]
                 self.num_drawn += 1
-                if not row.answer.done():
+                if isinstance(completion, ConstraintError):
+                    _refuse(row, completion)
+                elif not row.answer.done():
                     row.answer.set_result(completion)
         except Exception as error:  # noqa: BLE001  # the waiting callers must learn of every exception
             for row in left:

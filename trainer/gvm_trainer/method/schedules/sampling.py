@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from gvm_host.concurrency import gather_or_cancel
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import Constraint
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, Stage
 from gvm_tasks.environments.base import Environment
 from gvm_tasks.environments.groups import Groups
@@ -75,8 +76,12 @@ class _Turns:
     later_versions: int = 0
     num_reread: int = 0
 
-    async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
-        request = SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, server=self.server)
+    async def __call__(
+        self, token_ids: ModelInput, seed: int, max_tokens: int | None = None, constraint: Constraint | None = None
+    ) -> Completion:
+        request = SampleRequest(
+            token_ids=token_ids, seed=seed, max_tokens=max_tokens, constraint=constraint, server=self.server
+        )
         completion = await self.stream.draw(request, is_urgent=self.first_version is not None)
         self.server, version = completion.server, completion.policy_version
         self.first_version = version if self.first_version is None else self.first_version
