@@ -25,6 +25,7 @@ from vllm.parser.parser_manager import ParserManager
 from vllm.sampling_params import SamplingParams, StructuredOutputsParams
 from vllm.v1.structured_output.backend_xgrammar import XgrammarBackend, validate_xgrammar_grammar
 from vllm.v1.structured_output.request import get_structured_output_key
+from xgrammar import allocate_token_bitmask
 from xgrammar import structural_tag as tags
 
 from gvm_tasks.datatypes.constraint import ANY, FORCED, AllowedTokens, Constraint, ConstraintError, compress_set
@@ -138,7 +139,7 @@ class Grammars:
 
     def _read(self, grammar: Grammar, stop_token_ids: set[int], token_ids: Sequence[int]) -> AllowedTokens:
         matcher = self._backend.compile_grammar(*get_structured_output_key(grammar.params()), stop_token_ids).matcher
-        bitmask = self._backend.allocate_token_bitmask(1)
+        bitmask = allocate_token_bitmask(1, self._backend.vocab_size)
         in_vocabulary = np.packbits(np.arange(32 * bitmask.shape[1]) < self._backend.vocab_size, bitorder="little")
         words = in_vocabulary.view(np.uint32)
         numbers: dict[bytes, int] = {}
