@@ -80,7 +80,7 @@ def test_a_training_sample_travels_as_its_token_ids_and_log_probabilities() -> N
     assert len(sent) < 8.1 * 10_000
     for name, tensor in vars(collate([pickle.loads(sent)])).items():
         expected = getattr(collate([sample]), name)
-        assert tensor == expected if name in ("images", "prefixes") else torch.equal(tensor, expected), name
+        assert torch.equal(tensor, expected) if isinstance(tensor, torch.Tensor) else tensor == expected, name
 
 
 @pytest.mark.parametrize("max_tokens", [50, 1000])
