@@ -54,7 +54,12 @@ def read_task(
     data = data.model_copy(update={"prompt_template": template or layout.template()})
     placeholders = find_placeholders(data, rows)
     problems = Problems(
-        rows=rows, data=data, field_name="spec.dataset", template=data.prompt_template, placeholders=placeholders
+        rows=rows,
+        data=data,
+        field_name="spec.dataset",
+        template=data.prompt_template,
+        placeholders=placeholders,
+        judges_calls=not is_compared,
     )
     task, are_classes = Task(problems), bool(answer) and not is_one_of(answer, ONLY_ANSWERS) and table.recurs(answer)
     if are_classes and not options.answer_field:

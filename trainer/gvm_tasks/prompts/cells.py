@@ -64,6 +64,23 @@ class Padded(list[Any]):
     __slots__ = ()
 
 
+class FinalCalls(list[Any]):
+    """The calls of tools with which a conversation ends, as in a parsed response: without IDs, and with objects as
+    arguments. `text` is what their message says beside them."""
+
+    def __init__(self, calls: list[Any], text: Any) -> None:
+        super().__init__(map(_as_parsed, calls))
+        self.text = text
+
+
+def _as_parsed(call: Any) -> Any:
+    function = call.get("function", call) if isinstance(call, dict) else None
+    if not isinstance(function, dict):
+        return call
+    arguments = decoded(function.get("arguments") or {})
+    return {"type": "function", "function": {"name": function.get("name"), "arguments": arguments}}
+
+
 def folded(name: str) -> str:
     """A column's name without regard to letter case and surrounding space."""
     return name.strip().casefold()
@@ -73,8 +90,8 @@ def value_of(row: Row, column: str) -> Any:
     """A cell, or None. `reward_model.ground_truth` is the entry `ground_truth` of the object in `reward_model`.
 
     A conversation that ends with an assistant message has the entries `prompt` and `answer`: the messages before that
-    one, and its text. A text that contains a list has it as the entry `items`. A list of objects with texts has
-    these as the entry `text`. Letter case only matters if it tells two columns apart.
+    one, and its `FinalCalls` or else its text. A text that contains a list has it as the entry `items`. A list of
+    objects with texts has these as the entry `text`. Letter case only matters if it tells two columns apart.
     """
     if column in row:
         return row[column]
@@ -103,7 +120,11 @@ def _split_conversation(value: Any) -> Row:
     answer = last.get("content")
     if isinstance(answer, list):
         answer = part_separator(answer).join(str(_text_in(part) or "") for part in answer)
-    return {"prompt": prompt, "answer": answer}
+    calls = as_listed(last.get("tool_calls") or last.get("function_call"))
+    if is_empty(calls):
+        return {"prompt": prompt, "answer": answer}
+    calls = as_written(calls, is_padded=isinstance(value, Padded))
+    return {"prompt": prompt, "answer": FinalCalls(calls if isinstance(calls, list) else [calls], answer)}
 
 
 def _with_role(message: Message) -> Message:
@@ -148,6 +169,11 @@ def as_answer(value: Any) -> Any:
         return None
     text = as_text(value)
     return plain(value) if isinstance(value, bool | list | dict) else text
+
+
+def as_text_answer(value: Any) -> Any:
+    """`as_answer` for the built-in rewards, which cannot judge calls of tools."""
+    return as_answer(value.text if isinstance(value, FinalCalls) else value)
 
 
 def plain(value: Any) -> Any:
@@ -243,6 +269,9 @@ def _messages(values: list[Any], image_parts: list[Any] | None) -> list[Message]
     messages = [_message(value, image_parts) for value in values]
     if not messages:
         raise SpecError("", "contains no message", "fill it in, or remove the row")
+    if messages[-1].get("tool_calls") and not messages[-1]["content"].strip():
+        fix = "to train on them as the answer, add .prompt to promptField, and set answerField to that column's .answer"
+        raise SpecError("", "ends with calls of tools", fix)
     if not messages[-1]["content"].strip():
         raise SpecError("", "ends with an empty message", "fill it in, or remove the row")
     if messages[-1]["role"] == "assistant" and (len(messages) == 1 or messages[-2]["role"] in ("system", "assistant")):

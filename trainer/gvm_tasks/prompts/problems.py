@@ -14,7 +14,7 @@ from gvm_api.wording import quoted
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.images.image import Image
 from gvm_tasks.prompts import cells
-from gvm_tasks.prompts.cells import IMAGE_MARK, Message, Tool
+from gvm_tasks.prompts.cells import IMAGE_MARK, FinalCalls, Message, Tool
 from gvm_tasks.prompts.damage import damaged_command
 from gvm_tasks.prompts.image_columns import other_media_columns, unseen_images
 from gvm_tasks.prompts.markers import as_word, find_markers
@@ -25,6 +25,7 @@ from gvm_tasks.prompts.template import Placeholder
 
 VARIABLES_COLUMN = "chat_template_kwargs"
 TOOLS_COLUMN = "tools"
+_FOR_CALLS = "only your own reward can judge calls: set spec.reward.type: python, or gvm init --reward module:function"
 
 
 def cell_checksum(cell: Any) -> int:
@@ -102,6 +103,8 @@ class Problems:
     rewards: Sequence[str] = ()
     keeps_unanswered: bool = False
     """Whether rows with an empty answer are used, because the job does not train on rewards."""
+    judges_calls: bool = True
+    """Whether calls of tools can be an answer. A built-in reward only gets the text beside them."""
     markers: frozenset[str] = frozenset()
     """Words that count as an empty answer. See `note_markers`."""
     answer_words: frozenset[str] = frozenset()
@@ -159,19 +162,18 @@ class Problems:
                 self.note_oddities(problem)
                 yield problem
         if 2 * self.num_unanswered > len(numbers):
+            fix = _FOR_CALLS if self._lacks_calls else "choose another column, or remove these rows"
             raise SpecError(
                 f"{self.field_name}.answerField",
                 f"{self.rows.where(self.first_unanswered)}, column {self.data.answer_field!r} is {self._missing}, "
                 f"as in {self.num_unanswered} of {len(numbers)} rows",
-                "choose another column, or remove these rows",
+                fix,
             )
 
     def note_markers(self, system_prompt: str | None) -> None:
         """Find the words that stand for a missing answer. The `markers` so far are those of the training set."""
         unmarked = replace(self, markers=frozenset())
-        answers = (
-            (number, self.rows.cell(number, self.data.answer_field, cells.as_answer)) for number in self.rows.numbers
-        )
+        answers = ((number, self._answer(number)) for number in self.rows.numbers)
         self.markers = find_markers(
             ((number, answer) for number, answer in answers if answer is not None),
             lambda number: f"{system_prompt or ''}\n{unmarked.wording(number)}",
@@ -185,7 +187,17 @@ class Problems:
 
     @property
     def _missing(self) -> str:
-        return " or ".join(["empty", *(quoted(word, 40) for word in sorted(self.markers)[:5])])
+        calls = ["only calls of tools"] if self._lacks_calls else []
+        return " or ".join(["empty", *calls, *(quoted(word, 40) for word in sorted(self.markers)[:5])])
+
+    @property
+    def _lacks_calls(self) -> bool:
+        """Whether the first row without an answer has calls in its place."""
+        return self.rows.cell(self.first_unanswered, self.data.answer_field, lambda cell: isinstance(cell, FinalCalls))
+
+    def _answer(self, number: int) -> Any:
+        meaning = cells.as_answer if self.judges_calls else cells.as_text_answer
+        return self.rows.cell(number, self.data.answer_field, meaning)
 
     def note_oddities(self, problem: Problem) -> None:
         """Record the first row with damaged TeX, a final assistant message, an object as answer, or a header."""
@@ -209,7 +221,7 @@ class Problems:
         A `question` takes the place of the one in the column `promptField`.
         """
         rows, data = self.rows, self.data
-        answer = rows.cell(number, data.answer_field, cells.as_answer) if data.answer_field else ""
+        answer = self._answer(number) if data.answer_field else ""
         answer = None if self.markers and as_word(answer) in self.markers else answer
         if answer is None and not self.keeps_unanswered:
             return None
@@ -313,10 +325,11 @@ class Problems:
         if self.num_unanswered:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
             first = self.rows.where(self.first_unanswered)
+            fix = "if such a word is a real answer, offer it in promptTemplate" if self.markers else ""
             yield SpecProblem(
                 f"{self.field_name}.answerField",
                 f"{counted} left out because the answer is {self._missing}, first {first}",
-                "if such a word is a real answer, offer it in promptTemplate" if self.markers else "",
+                _FOR_CALLS if self._lacks_calls else fix,
             )
         if self.first_header:
             yield about_rows(f"{self.rows.where(self.first_header)} repeats the header", "remove such rows")
