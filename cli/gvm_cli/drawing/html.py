@@ -56,6 +56,7 @@ dd {{ margin: 0; max-width: 54rem; color: var(--muted); }}
 .samples {{ display: grid; gap: 1rem; grid-template-columns: repeat(auto-fill, minmax(min(100%, 29rem), 1fr)); }}
 .sample {{ background: var(--card); border-radius: .5rem; padding: .75rem; min-width: 0; break-inside: avoid; }}
 .sample h3 span {{ font-weight: normal; }}
+.sample h4 {{ font-size: .9rem; margin: .75rem 0 .35rem; padding-top: .5rem; border-top: 1px solid var(--line); }}
 .sample pre {{ padding: 0; margin: .15rem 0 .5rem; white-space: pre-wrap; background: none; }}
 .good {{ color: var(--good); }} .bad {{ color: var(--bad); }}
 summary {{ cursor: pointer; color: var(--muted); }}
@@ -83,8 +84,8 @@ class Card:
     verdict_text: str
     verdict: str
     facts: str
-    texts: Sequence[tuple[str, str]]
-    """Pairs of label and preformatted text."""
+    texts: Sequence[tuple[str, str | None]]
+    """Pairs of label and preformatted text. A label without a text is a heading."""
 
 
 def page(title: str, *parts: str) -> str:
@@ -162,7 +163,12 @@ def cards(shown: Sequence[Card]) -> str:
 
 
 def _card(card: Card) -> str:
-    texts = [f'<div class="muted">{escape(label)}</div><pre>{escape(text)}</pre>' for label, text in card.texts]
+    texts = [
+        f"<h4>{escape(label)}</h4>"
+        if text is None
+        else f'<div class="muted">{escape(label)}</div><pre>{escape(text)}</pre>'
+        for label, text in card.texts
+    ]
     return (
         f'<article class="sample"><h3>{escape(card.heading)} <span class="{card.verdict}">'
         f'{escape(card.verdict_text)}</span></h3><p class="note">{escape(card.facts)}</p>{"".join(texts)}</article>\n'

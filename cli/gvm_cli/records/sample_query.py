@@ -33,7 +33,16 @@ COLUMNS = (
 """The columns of every sample, except token_ids, which are long and already contained in completion."""
 
 ALL_COLUMNS = (*COLUMNS, "token_ids")
-OPTIONAL_COLUMNS = ("error", "source", "reward_parts", "reward_metrics", "messages", "images")
+OPTIONAL_COLUMNS = (
+    "error",
+    "source",
+    "reward_parts",
+    "reward_metrics",
+    "messages",
+    "conversations",
+    "traceback",
+    "images",
+)
 """Only samples of jobs with these features have them."""
 _RANGE = re.compile(r"(\d+)(?:-(\d+))?")
 
@@ -53,7 +62,7 @@ class Query:
 
     max_accept_rate: float | None = None
     search: str = ""
-    """Text in the prompt, the answer, the response or the episode, ignoring case."""
+    """Text that is shown of a sample, or its completion, ignoring case. Or the ID of its prompt."""
 
     sort: SortKey | None = None
     """The column to sort by. If None, samples stay in the order in which they were drawn."""

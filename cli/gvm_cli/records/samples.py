@@ -14,7 +14,8 @@ import pyarrow.dataset as ds
 
 from gvm_api.finite_json import with_nulls
 from gvm_cli.records.sample_query import COLUMNS, Query, Row, SortKey
-from gvm_runs.display.transcript import transcript
+from gvm_runs.disk.conversations import unpacked
+from gvm_runs.display.transcript import Part, sections
 
 SORT_COLUMNS: Mapping[SortKey, str] = {
     "n_i": "sample_size",
@@ -23,13 +24,16 @@ SORT_COLUMNS: Mapping[SortKey, str] = {
     "G": "grad_norm",
     "reward": "reward",
 }
-_TEXTS = ("prompt", "answer", "completion")
+_TEXTS = ("prompt", "answer", "completion", "error")
+_SEARCHED = ("prompt_id", *_TEXTS, "messages", "conversations", "traceback")
 _OPTIONAL: Mapping[str, Callable[[Any], Any]] = {
     "error": str,
     "source": str,
     "reward_parts": dict,
     "reward_metrics": dict,
     "messages": json.loads,
+    "conversations": list,
+    "traceback": str,
     "images": list,
 }
 """Columns that are left out of a row without a value, and how a value is read."""
@@ -63,8 +67,13 @@ def _tables(files: Iterable[Path], query: Query, columns: Sequence[str]) -> Iter
         try:
             source = ds.dataset(path, format="parquet")
             present = [name for name in columns if name in source.schema.names]
-            for batch in source.to_batches(columns=present, filter=_filter(query, source.schema)):
-                yield pa.Table.from_batches([batch])
+            searched = [name for name in _SEARCHED if query.search and name in source.schema.names]
+            read = list(dict.fromkeys([*present, *searched]))
+            for batch in source.to_batches(columns=read, filter=_filter(query, source.schema)):
+                table = pa.Table.from_batches([batch])
+                if "messages" in searched:
+                    table = table.filter(_is_found(table.select(searched), query.search))
+                yield table.select(present)
         except (pa.ArrowException, OSError) as error:
             raise ValueError(f"{path}: cannot be read as samples ({error}); remove or restore the file") from error
 
@@ -72,15 +81,31 @@ def _tables(files: Iterable[Path], query: Query, columns: Sequence[str]) -> Iter
 def _rows(table: pa.Table) -> Iterator[Row]:
     for row in table.to_pylist():
         optional = {key: read(value) for key, read in _OPTIONAL.items() if (value := row.pop(key, None)) is not None}
+        if "conversations" in optional:
+            optional["conversations"] = unpacked(optional["conversations"], optional["messages"])
         yield with_nulls(row | optional)
 
 
-def texts_of(row: Row) -> list[tuple[str, str]]:
-    """Label and text of a sample's prompt, answer, completion or else each part of its episode, and error."""
-    episode = row.get("transcript") or transcript(row.get("messages") or ())
-    task = [(label, row.get(label) or "") for label in ("prompt", "answer")]
-    response = [(label, text) for label, text in episode] or [("completion", row.get("completion") or "")]
-    return task + response + ([("error", row["error"])] if row.get("error") else [])
+def _is_found(table: pa.Table, search: str) -> pa.Array:
+    """For each row that `_filter` has kept, whether it matches. An episode is not stored in the form that is shown."""
+    wanted = search.lower()
+
+    def has_text(row: Row) -> bool:
+        texts = [row["completion"], *(text for part in texts_of(row) for text in part)]
+        return row["prompt_id"].lower() == wanted or any(wanted in text.lower() for text in texts if text)
+
+    return pa.array(["messages" not in row or has_text(row) for row in _rows(table)], pa.bool_())
+
+
+def texts_of(row: Row) -> list[Part]:
+    """Label and text of a sample's prompt, answer, completion or else each part of its episode, error and traceback."""
+    task: list[Part] = [(label, row.get(label) or "") for label in ("prompt", "answer")]
+    conversations = [row.get("transcript") or ()]  # a preview has them ready
+    if "messages" in row:
+        conversations = list(sections(row["messages"], row.get("conversations") or ()))
+    episode = [(label, text) for parts in conversations for label, text in parts]
+    failure = [(label, row[label]) for label in ("error", "traceback") if row.get(label)]
+    return [*task, *(episode or [("completion", row.get("completion") or "")]), *failure]
 
 
 def scores_of(row: Row) -> list[str]:
@@ -101,10 +126,11 @@ def _filter(query: Query, schema: pa.Schema) -> Any:
     if query.source is not None:
         parts.append(pc.field("source") == query.source if "source" in schema.names else pc.scalar(False))
     if query.search:
-        texts = dict.fromkeys(_TEXTS, query.search)
+        texts = [pc.field(name) for name in _TEXTS if name in schema.names]
+        matches = [pc.match_substring(text, query.search, ignore_case=True) for text in texts]
+        matches.append(pc.utf8_lower(pc.field("prompt_id")) == query.search.lower())
         if "messages" in schema.names:
-            texts["messages"] = json.dumps(query.search, ensure_ascii=False)[1:-1]
-        matches = [pc.match_substring(pc.field(name), text, ignore_case=True) for name, text in texts.items()]
+            matches.append(pc.field("messages").is_valid())  # `_is_found` decides
         parts.append(reduce(or_, matches))
     for compare, bound in ((ge, query.min_accept_rate), (le, query.max_accept_rate)):
         if bound is not None:  # in the file's precision, because 0.1 as a float32 differs from 0.1 as a float64

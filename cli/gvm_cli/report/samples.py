@@ -70,7 +70,7 @@ def sample_card(row: Row) -> Card:
         verdict=_VERDICTS.get(outcome, ""),
         verdict_text=outcome if reward is None else f"{outcome}, reward {reward:g}",
         facts=" · ".join(facts),
-        texts=[(printable(label), _truncate(printable(text))) for label, text in texts_of(row)],
+        texts=[(printable(label), text and _truncate(label, printable(text))) for label, text in texts_of(row)],
     )
 
 
@@ -108,5 +108,8 @@ def _evenly_spaced(rows: Sequence[Row], num: int) -> list[Row]:
     return [rows[place * (len(rows) - 1) // max(num - 1, 1)] for place in range(num)]
 
 
-def _truncate(text: str) -> str:
-    return text if len(text) <= _MOST_CHARACTERS else f"{text[:_MOST_CHARACTERS]}… ({len(text):,} characters)"
+def _truncate(label: str, text: str) -> str:
+    if len(text) <= _MOST_CHARACTERS:
+        return text
+    kept = f"…{text[-_MOST_CHARACTERS:]}" if label == "traceback" else f"{text[:_MOST_CHARACTERS]}…"
+    return f"{kept} ({len(text):,} characters)"

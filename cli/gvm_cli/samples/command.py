@@ -54,7 +54,8 @@ def samples(
         typer.Option(min=0.0, max=1.0, help="Only prompts with at most this estimated share of high rewards."),
     ] = None,
     search: Annotated[
-        str, typer.Option("--search", "-s", help="Text in the prompt, answer, completion or episode, ignoring case.")
+        str,
+        typer.Option("--search", "-s", help="Text in the prompt, answer, completion, episode or error, ignoring case."),
     ] = "",
     sort: Annotated[
         SortKey | None,
@@ -75,9 +76,10 @@ def samples(
 
     Each is shown with its prompt, answer, completion and result, and with what was
     known about the prompt before the iteration: its gradient norm and estimated share
-    of high rewards, which is its acceptance rate if rewards are 0 or 1. An episode
-    is shown turn by turn. Filters can be combined; with --eval they choose prompts
-    by the last evaluation. Invisible characters are printed as escapes.
+    of high rewards, which is its acceptance rate if rewards are 0 or 1. Each
+    conversation of an episode is shown as the model read it. Filters can be combined;
+    with --eval they choose prompts by the last evaluation. Invisible characters are
+    printed as escapes.
 
     The first ten of the last iteration:
 

@@ -13,6 +13,7 @@ from gvm_cli.records.sample_query import Row
 from gvm_cli.records.samples import scores_of, texts_of
 from gvm_cli.terminal import printable
 from gvm_runs.display.summary import or_dash
+from gvm_runs.display.transcript import Part
 
 _STYLES = {"accepted": "bold green", "rejected": "bold red", "timeout": "bold yellow", "error": "bold yellow"}
 _LABEL_COLUMNS = 12
@@ -38,8 +39,7 @@ def sample_text(row: Row, *, has_colours: bool = False) -> Text:
     number = "–" if row.get("index") is None else row["index"] + 1
     place = f"  iteration {or_dash(row.get('iteration'))}  {stage} {number}  "
     shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"  {_length(row)}\n")
-    if scores := scores_of(row):
-        shown.append(f"  {printable('  '.join(scores))}\n")
+    shown.append(_scores(row))
     return shown.append_text(_images(row, has_colours)).append_text(_texts(texts_of(row)))
 
 
@@ -62,8 +62,13 @@ def evaluations_text(rows: Sequence[Row], *, start: str = "before training", has
         when = f"after iteration {row['iteration']}" if row["iteration"] else first
         number = f", sample {row['index'] + 1}" if row["sample_size"] > 1 else ""
         shown.append_text(Text.assemble(f"{when}{number}  ", _result(row), f"  {_length(row)}\n"))
-        shown.append_text(_texts(texts_of(row)[2:]))
+        shown.append(_scores(row)).append_text(_texts(texts_of(row)[2:]))
     return shown
+
+
+def _scores(row: Row) -> str:
+    scores = scores_of(row)
+    return f"  {printable('  '.join(scores))}\n" if scores else ""
 
 
 def _images(row: Row, has_colours: bool) -> Text:
@@ -107,9 +112,15 @@ def _length(row: Row) -> str:
     return length if reason == "stop" else f"{length} ({'cut off' if reason == 'length' else printable(reason)})"
 
 
-def _texts(texts: Sequence[tuple[str, str]]) -> Text:
-    width = max(_LABEL_COLUMNS, *(len(printable(label)) + 2 for label, _ in texts))
-    return Text.assemble(*(_labelled_text(printable(label), text, width) for label, text in texts))
+def _texts(parts: Sequence[Part]) -> Text:
+    width = max(_LABEL_COLUMNS, *(len(printable(label)) + 2 for label, text in parts if text is not None))
+    shown = Text()
+    for label, text in parts:
+        if text is None:
+            shown.append(f"  {printable(label)}\n", "bold")
+        else:
+            shown.append_text(_labelled_text(printable(label), text, width))
+    return shown
 
 
 def sample_json(row: Row) -> str:

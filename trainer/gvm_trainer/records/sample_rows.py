@@ -11,26 +11,34 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from gvm_api.wording import counted
 from gvm_runs.directory import replacing
-from gvm_runs.display.transcript import transcript
-from gvm_tasks.datatypes.samples import Group
+from gvm_runs.disk.conversations import as_json, encodable, packed, unpacked
+from gvm_runs.display.transcript import Part, sections
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group
 from gvm_tasks.images.image import Image
 
 Row = dict[str, Any]
 
 _PREVIEW_PROMPTS, _PREVIEW_ROWS, _PREVIEW_CHARACTERS = 16, 48, 4000
 _PREVIEW_PARTS = 16
-"""Most parts of an episode's transcript that are shown, taken from its beginning and its end."""
+"""Most parts of a conversation that are shown, taken from its beginning and its end. Several get half as many each."""
+_PREVIEW_CONVERSATIONS = 6
 _GROUP_TOKENS = 2**20
 """Tokens per Parquet row group, which is held in memory several times while it is written."""
-_OPTIONAL = ("error", "source", "reward_parts", "reward_metrics", "images")
+_DICTIONARY_BYTES = 2**25
+"""Parquet stops sharing a column's equal texts once the different ones of a row group have this size."""
+_OPTIONAL = ("error", "traceback", "source", "reward_parts", "reward_metrics", "images")
 
 
 def write_parquet(path: Path, iteration: int, groups: Sequence[Group]) -> None:
     """Write `sample_rows` atomically, with the same columns whatever the number of rows."""
     num_tokens = sum(len(rollout.token_ids) for group in groups for rollout in group.rollouts)
     size = max(1, _GROUP_TOKENS * len(groups) // max(1, num_tokens))
-    with replacing(path) as temporary, pq.ParquetWriter(temporary, _SCHEMA) as writer:
+    with (
+        replacing(path) as temporary,
+        pq.ParquetWriter(temporary, _SCHEMA, dictionary_pagesize_limit=_DICTIONARY_BYTES) as writer,
+    ):
         for start in range(0, len(groups), size):
             writer.write_table(pa.Table.from_pylist(sample_rows(iteration, groups[start : start + size]), _SCHEMA))
 
@@ -59,12 +67,22 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "source": group.prompt.source or None,
             "reward_parts": dict(rollout.reward_parts) or None,
             "reward_metrics": dict(rollout.reward_metrics) or None,
-            "messages": rollout.episode and _as_text(list(rollout.episode.messages)),
+            **_episode_columns(rollout.episode),
             "images": [{"name": img.name, "thumbnail": _thumbnail(img)} for img in group.prompt.images] or None,
         }
         for group in groups
         for rollout in group.rollouts
     ]
+
+
+def _episode_columns(episode: EpisodeRecord | None) -> Row:
+    if episode is None:
+        return {"messages": None, "conversations": None, "traceback": None}
+    return {
+        "messages": as_json(list(episode.messages)),
+        "conversations": packed(episode.conversations, episode.messages) or None,
+        "traceback": encodable(episode.error) or None,
+    }
 
 
 @lru_cache(maxsize=64)
@@ -73,20 +91,13 @@ def _thumbnail(image: Image) -> str:
 
 
 def _as_text(answer: Any) -> str:
-    if isinstance(answer, str):
-        return answer
-    return _encodable(json.dumps(answer, ensure_ascii=False, default=str))
-
-
-def _encodable(text: str) -> str:
-    """A tool may return half of a surrogate pair, which UTF-8 can only represent as an escape."""
-    return text.encode(errors="backslashreplace").decode()
+    return answer if isinstance(answer, str) else as_json(answer)
 
 
 def preview_rows(groups: Sequence[Group]) -> list[Row]:
     """At most 48 rows from 16 prompts between the hardest and the easiest, starting with one of each outcome.
 
-    Long texts are shortened, token IDs omitted, and the messages of an episode become its `transcript`.
+    Long texts are shortened, token IDs omitted, and the conversations of an episode become its `transcript`.
     """
     groups = sorted((group for group in groups if group.rollouts), key=lambda group: group.accept_rate)
     num = _PREVIEW_ROWS // _PREVIEW_PROMPTS
@@ -114,14 +125,29 @@ def _distinct_outcomes_first(rows: Sequence[Row]) -> list[Row]:
 
 
 def _preview(row: Row) -> Row:
-    omitted = ["token_ids", "index", "iteration", "messages", *(key for key in _OPTIONAL if row[key] is None)]
+    absent = [key for key in _OPTIONAL if row[key] is None]
+    omitted = ["token_ids", "index", "iteration", "messages", "conversations", *absent]
     shown = {key: _truncate(value) for key, value in row.items() if key not in omitted}
+    if len(row["traceback"] or "") > _PREVIEW_CHARACTERS:  # its end names the error
+        shown["traceback"] = f"…{row['traceback'][-_PREVIEW_CHARACTERS:]}"
     if row["messages"] is None:
         return shown
-    parts = transcript(json.loads(row["messages"]))
-    if (num_hidden := len(parts) - _PREVIEW_PARTS) > 0:
-        parts[_PREVIEW_PARTS // 2 : -_PREVIEW_PARTS // 2] = [("…", f"{num_hidden} more; gvm samples prints all")]
-    return shown | {"transcript": [[_encodable(label), _encodable(_truncate(text))] for label, text in parts]}
+    texts = [[encodable(label), text and encodable(_truncate(text))] for label, text in _preview_parts(row)]
+    return shown | {"transcript": texts}
+
+
+def _preview_parts(row: Row) -> list[Part]:
+    """The first and last parts of an episode's first and last conversations."""
+    messages = json.loads(row["messages"])
+    conversations = sections(messages, unpacked(row["conversations"] or (), messages))
+    most_parts = _PREVIEW_PARTS if len(conversations) == 1 else _PREVIEW_PARTS // 2
+    if (num_hidden := len(conversations) - _PREVIEW_CONVERSATIONS) > 0:
+        gap: Part = (f"{counted(num_hidden, 'more conversation')}; gvm samples prints all", None)
+        conversations[_PREVIEW_CONVERSATIONS // 2 : -_PREVIEW_CONVERSATIONS // 2] = [[gap]]
+    for parts in conversations:
+        if (num_hidden := len(parts) - most_parts) > 0:
+            parts[most_parts // 2 : -most_parts // 2] = [("…", f"{num_hidden} more; gvm samples prints all")]
+    return [part for parts in conversations for part in parts]
 
 
 def _truncate(value: Any) -> Any:
@@ -152,6 +178,10 @@ _SCHEMA = pa.schema(
         "reward_parts": pa.map_(pa.string(), pa.float64()),
         "reward_metrics": pa.map_(pa.string(), pa.float64()),
         "messages": pa.string(),
+        "conversations": pa.list_(
+            pa.struct({"tools": pa.string(), "is_trained": pa.bool_(), "messages": pa.list_(pa.string())})
+        ),
+        "traceback": pa.string(),
         "images": pa.list_(pa.struct({"name": pa.string(), "thumbnail": pa.string()})),
     }
 )

@@ -52,5 +52,6 @@ function responseCard(sample, iteration, start) {
   const when = iteration ? `After iteration ${count(iteration)}` : start;
   const isGraded = isNumber(sample.reward) && (sample.outcome === "scored" || ![0, 1].includes(sample.reward));
   const heading = make("h3", {}, `${when}: `, ...verdictParts(sample), isGraded ? `, reward ${short(sample.reward)}` : null);
-  return make("article", { class: "card" }, heading, ...responseOf(sample));
+  const scores = scoresOf(sample);
+  return make("article", { class: "card" }, heading, scores.length ? figureList(scores) : null, ...responseOf(sample));
 }

@@ -10,6 +10,9 @@ const VERDICTS = {
 
 const verdictOf = (sample) => VERDICTS[sample.outcome] ?? ["?", String(sample.outcome ?? "not judged")];
 
+const searchedTexts = ({ prompt_id, prompt, answer, completion, error, traceback, transcript }) =>
+  [prompt_id, prompt, answer, completion, error, traceback, ...(transcript ?? []).flat()].map((part) => String(part ?? ""));
+
 class Samples {
   /** `load` gets the samples of an iteration, or null if the run has none. `runName` gets what names it in a command. */
   constructor(load, runName) {
@@ -112,18 +115,16 @@ class Samples {
     say("samples-of", `${which} samples of iteration ${count(iteration)}.${trouble || newer}`);
   }
 
+  /** The open sample stays open if it still fits. Otherwise another of its prompt takes its place, or else the first. */
   filter(promptId = this.shown[this.chosen]?.prompt_id) {
+    const open = this.shown[this.chosen];
     const verdict = document.querySelector("input[name=verdict]:checked").value;
     const text = byId("search").value.trim().toLowerCase();
     const fits = (sample) =>
       (verdict === "all" ||
         verdict === sample.outcome ||
         (verdict === "none" && !["accepted", "rejected", "scored"].includes(sample.outcome))) &&
-      [sample.prompt_id, sample.prompt, sample.answer, sample.completion, ...(sample.transcript ?? []).flat()].some((part) =>
-        String(part ?? "")
-          .toLowerCase()
-          .includes(text),
-      );
+      searchedTexts(sample).some((part) => part.toLowerCase().includes(text));
     const sign = Number(byId("order").value);
     const rank = ({ reward }) => (sign && !isNumber(reward) ? Number.MAX_VALUE : sign * reward || 0);
     this.shown = this.all.filter(fits).sort((one, other) => rank(one) - rank(other));
@@ -132,12 +133,8 @@ class Samples {
     this.list.replaceChildren(...this.shown.map((sample, at) => optionOf(sample, at)));
     this.list.hidden = !this.shown.length;
     byId("none-found").hidden = this.shown.length > 0;
-    this.choose(
-      Math.max(
-        0,
-        this.shown.findIndex((sample) => sample.prompt_id === promptId),
-      ),
-    );
+    const ofPrompt = this.shown.findIndex((sample) => sample.prompt_id === promptId);
+    this.choose(this.shown.includes(open) ? this.shown.indexOf(open) : ofPrompt);
   }
 
   choose(at) {
@@ -196,8 +193,22 @@ const imagesOf = (sample) =>
     return make("img", { class: "thumbnail", src: `data:image/jpeg;base64,${image?.thumbnail}`, alt: name, title: name });
   });
 
-const responseOf = (sample) =>
-  (sample.transcript?.length ? sample.transcript : [["Completion", sample.completion]]).flatMap((part) => labelled(...part));
+/** A part without a text is the heading of a conversation. */
+const partOf = ([label, text]) => (text === null ? [make("h4", { class: "conversation" }, label)] : labelled(label, text));
+
+const responseOf = (sample) => [
+  ...(sample.transcript?.length ? sample.transcript.flatMap(partOf) : labelled("Completion", sample.completion)),
+  ...(sample.error ? labelled("Error", sample.error) : []),
+  ...(sample.traceback ? labelled("Traceback", sample.traceback) : []),
+];
+
+const scoresOf = (sample) =>
+  [sample.reward_parts, sample.reward_metrics]
+    .flatMap((scores) => Object.entries(scores ?? {}))
+    .map(([name, value]) => [name, short(value)]);
+
+const figureList = (figures) =>
+  make("dl", { class: "figures" }, ...figures.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))));
 
 function verdictParts(sample) {
   const [sign, meaning] = verdictOf(sample);
@@ -210,21 +221,14 @@ function detailOfSample(sample) {
     ["length", isNumber(sample.num_tokens) ? counted(sample.num_tokens, "token") : DASH],
     ["ended by", sample.finish_reason ?? DASH],
     ...(sample.source ? [["source", String(sample.source)]] : []),
-    ...[sample.reward_parts, sample.reward_metrics]
-      .flatMap((scores) => Object.entries(scores ?? {}))
-      .map(([name, value]) => [name, short(value)]),
+    ...scoresOf(sample),
   ];
   return [
     make("h3", {}, ...verdictParts(sample), make("span", { class: "muted" }, ` · ${sample.prompt_id ?? ""}`)),
-    make(
-      "dl",
-      { class: "figures" },
-      ...figures.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))),
-    ),
+    figureList(figures),
     ...labelled("Prompt", sample.prompt),
     ...imagesOf(sample),
     ...responseOf(sample),
-    ...(sample.error ? labelled("Error", sample.error) : []),
     ...labelled("Expected answer", sample.answer),
   ];
 }

@@ -1,9 +1,12 @@
 """Sample rows include the plan's estimates, and the preview covers all difficulties and outcomes."""
 
 import json
+import random
 from dataclasses import replace
 from pathlib import Path
 
+import pyarrow.parquet as pq
+import pytest
 from cluster_in_memory import new_job
 from drawn_samples import named, rollout_of
 from featured_records import MESSAGES
@@ -12,7 +15,8 @@ from typer.testing import CliRunner
 from gvm_allocator.live.run_record import RunRecord
 from gvm_cli.main import app
 from gvm_cli.records.sample_query import Query
-from gvm_cli.records.samples import find
+from gvm_cli.records.samples import count, find
+from gvm_cli.report.samples import sample_card
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows, write_parquet
@@ -66,8 +70,8 @@ def test_small_preview_has_all_samples_with_truncated_text_and_no_token_ids() ->
     assert preview_rows([]) == []
 
 
-def episode(messages: list[dict], name: str = "math/a") -> Group:
-    record = EpisodeRecord(messages=messages, num_turns=2, num_tool_calls=1)
+def episode(messages: list[dict], name: str = "math/a", **fields) -> Group:
+    record = EpisodeRecord(messages=messages, num_turns=2, num_tool_calls=1, **fields)
     rollout = replace(sample(name, 0, "accepted"), episode=record, reward_parts={"right": 1.0}, reward_metrics={"n": 3})
     whole = group(name, 0.5, [rollout])
     return replace(whole, prompt=replace(whole.prompt, source="math"))
@@ -118,3 +122,90 @@ def test_the_outcome_error_also_finds_a_sample_that_was_penalised_for_one(tmp_pa
     write_parquet(file := tmp_path / "1.parquet", 1, [group])
     rows = find([file], Query(outcome="error"), ("error",))
     assert [row["error"] for row in rows] == ["f raised KeyError", "f returned nan"]
+
+
+def said(role: str, content: str) -> dict:
+    return {"role": role, "content": content}
+
+
+ADD = {"function": {"name": "add", "description": "Adds.", "parameters": {"properties": {"a": {}, "b": {}}}}}
+CONVERSATIONS = [
+    {"tools": [ADD], "is_trained": True, "messages": [said("system", "Be exact."), said("user", "Sum?"), *MESSAGES]},
+    {"tools": [], "is_trained": False, "messages": [said("user", "Is 5 right?"), said("assistant", "Yes.")]},
+]
+TRACEBACK = 'File "task.py", line 7\nKeyError: 3'
+
+
+def with_judge() -> Group:
+    return episode([*MESSAGES, said("tool", "late")], conversations=CONVERSATIONS, error=TRACEBACK)
+
+
+def test_the_terminal_the_report_and_the_preview_show_each_conversation_and_the_traceback(tmp_path: Path) -> None:
+    (tmp_path / "job.yaml").write_text(json.dumps(new_job("sums")))
+    Records(tmp_path, saves_samples=True).write_samples(1, [with_judge()])
+    shown = [
+        ("conversation 1 of 2", None),
+        ("tools", "add(a, b): Adds."),
+        ("system", "Be exact."),
+        ("user", "Sum?"),
+        ("call", "add(a=2, b=3)"),
+        ("tool add", "<b>5</b>"),
+        ("assistant", "It is\n5."),
+        ("conversation 2 of 2, not trained", None),
+        ("user", "Is 5 right?"),
+        ("assistant", "Yes."),
+        ("tool, not read", "late"),
+        ("traceback", TRACEBACK),
+    ]
+    printed = CliRunner().invoke(app, ["samples", str(tmp_path)]).stdout
+    assert " ".join(" ".join(filter(None, part)) for part in shown).split() == printed.replace("|", "").split()[18:]
+    stored = json.loads(CliRunner().invoke(app, ["samples", str(tmp_path), "--json"]).stdout)
+    assert (stored["conversations"], stored["traceback"]) == (CONVERSATIONS, TRACEBACK)
+    assert sample_card(stored).texts[2:] == sample_card(*preview_rows([with_judge()])).texts[2:] == shown
+
+
+@pytest.mark.parametrize(
+    ("text", "prompt_ids"),
+    [
+        ("A=2, b", ["math/a", "math/old"]),
+        ("is 5 right", ["math/a"]),
+        ("keyerror", ["math/a"]),
+        ("plain?", ["plain"]),
+        ("math/old", ["math/old"]),
+        ("role", []),
+    ],
+)
+def test_a_search_finds_what_is_shown(tmp_path: Path, text: str, prompt_ids: list[str]) -> None:
+    groups = [with_judge(), episode(MESSAGES, "math/old"), group("plain", 0.5, [sample("plain", 0, "rejected")])]
+    write_parquet(file := tmp_path / "1.parquet", 1, groups)
+    assert [row["prompt_id"] for row in find([file], Query(search=text), ("prompt_id",))] == prompt_ids
+    assert count([file], Query(search=text)) == len(prompt_ids)
+
+
+def test_the_episodes_of_a_file_without_conversations_are_shown_and_found(tmp_path: Path) -> None:
+    write_parquet(file := tmp_path / "1.parquet", 1, [episode(MESSAGES)])
+    pq.write_table(pq.read_table(file).drop_columns(["conversations", "traceback"]), file)
+    (row,) = find([file], Query(search="a=2"), ("messages", "conversations", "traceback"))
+    assert ("call", "add(a=2, b=3)") in sample_card(row).texts
+
+
+def test_a_file_has_no_second_copy_of_instructions_tools_and_turns(tmp_path: Path) -> None:
+    noise = random.Random(0).randbytes
+    system, tools = said("system", noise(50_000).hex()), [{"name": "f", "description": noise(50_000).hex()}]
+    turns = [[said("assistant", noise(10_000).hex())] for _ in range(20)]
+    talks = [[{"tools": tools, "is_trained": True, "messages": [system, *turn]}] * 3 for turn in turns]
+    write_parquet(tmp_path / "turns", 1, [episode(turn) for turn in turns])
+    write_parquet(
+        tmp_path / "all", 1, [episode(turn, conversations=talk) for turn, talk in zip(turns, talks, strict=True)]
+    )
+    assert (tmp_path / "all").stat().st_size - (tmp_path / "turns").stat().st_size < 210_000
+
+
+def test_preview_of_many_conversations_keeps_the_first_and_last_and_the_end_of_a_traceback() -> None:
+    history = [said("user", str(at)) for at in range(40)]
+    talks = [{"tools": [], "is_trained": True, "messages": history[:end]} for end in range(1, 41)]
+    (row,) = preview_rows([episode([], conversations=talks, error="x" * 5000 + "KeyError")])
+    headings = [label.split()[:2] for label, text in row["transcript"] if text is None]
+    assert [words[1] for words in headings] == ["1", "2", "3", "more", "38", "39", "40"]
+    assert row["transcript"][-2:] == [["…", "the first 39 messages of conversation 39"], ["user", "39"]]
+    assert row["traceback"].endswith("KeyError")
