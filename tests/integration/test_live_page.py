@@ -852,6 +852,28 @@ def test_cost_decisions_sources_and_episodes_are_shown(run: Run, open_page: Open
         expect(page, "#reward-metrics-plot .legendtext", "correct/<i>steps</i>")
 
 
+def test_a_search_finds_a_traceback_and_keeps_the_open_episode_with_its_conversations(
+    run: Run, open_page: Open
+) -> None:
+    run.fill(2)
+    parts = [
+        ["conversation 1 of 2", None],
+        ["user", "Go."],
+        ["conversation 2 of 2, not trained", None],
+        ["user", "So?"],
+    ]
+    failed = [sample(0, transcript=parts, traceback=f"KeyError: {key}") for key in ("one", "two")]
+    run.write_samples(2, [*failed, sample(1)])
+    with run.served():
+        page = open_page()
+        page.locator("#sample-1").click()
+        page.locator("#search").fill("keyerror")
+        playwright_api.expect(page.locator("#list li")).to_have_count(2)
+        expect(
+            page, "#detail", "conversation 1 of 2userGo.conversation 2 of 2, not traineduserSo?TracebackKeyError: two"
+        )
+
+
 def test_sft_shows_its_steps_and_its_own_gain(run: Run, open_page: Open) -> None:
     sft = {"step": 1, "maxSteps": 2, "loss": 0.7, "accuracyBefore": 0.05}
     with run.served(), Learner(run) as learner:
