@@ -61,7 +61,10 @@ def init(
     ] = None,
     max_response_tokens: Annotated[
         int | None,
-        typer.Option(min=1, help="Their limit. Default on GPUs: 3,072, or up to 32,768 for a model that thinks."),
+        typer.Option(
+            min=1,
+            help="Their limit. Default on GPUs: 3,072, for episodes 8,192, or up to 32,768 for a model that thinks.",
+        ),
     ] = None,
     lora: Annotated[bool, typer.Option("--lora", help="Train an adapter even if all weights would fit.")] = False,
     algorithm: Annotated[str, typer.Option(help="grpo (default), or raftpp for GVM-RAFT++.")] = "",
@@ -85,8 +88,18 @@ def init(
     reward: Annotated[
         str,
         typer.Option(
-            help="math, exact, module:function or a service's URL. Default: math or exact, if the answers fit."
+            help="math, exact, module:function, a service's URL, or environment for what a class or an agent returns. "
+            "Default: math or exact, if the answers fit."
         ),
+    ] = "",
+    tools: Annotated[
+        list[str] | None, typer.Option(help="Functions that the model may call, as module:function, with commas.")
+    ] = None,
+    class_: Annotated[
+        str, typer.Option("--class", help="A class whose methods are tools, and that keeps state, as module:Class.")
+    ] = "",
+    agent: Annotated[
+        str, typer.Option(help="A program that runs an episode through the policy's endpoint, as module:name.")
     ] = "",
     force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
 ) -> None:
@@ -99,17 +112,21 @@ def init(
     described in the job reference and by kubectl explain gvmjob.spec.
 
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
+
+    Example: gvm init --model Qwen/Qwen3-4B --dataset tasks.jsonl --agent task:run --reward environment
     """
     if file.exists() and not force:
         raise ValueError(f"{file} already exists; choose another name, or use --force to replace it")
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.init.data import plan_data, read_data
+    from gvm_cli.init.episodes import named_episodes, reward_option, with_description
     from gvm_cli.init.reward import check_method, check_option, choose_reward
     from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt, with_token_counts
 
     if not dataset:
         raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
     check_option(reward, answer_parts)
+    episodes = named_episodes(tools or (), class_, agent)
     check_method(algorithm, baseline)
     check_budget(gpu_hours, gpus)
     machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
@@ -123,8 +140,10 @@ def init(
     )
     data, rows = read_data(dataset, dataset_config, options)
     tokenizer = read_tokenizer(policy)
+    data = replace(data, episodes=episodes and with_description(episodes, tokenizer))
 
     def plan_task(given: DataOptions) -> tuple[DataPlan, RewardPlan]:
+        given = replace(given, reward=reward_option(data.episodes, given.reward))
         check_option(given.reward, given.answer_parts)
         planned = plan_data(data, rows, given, most_held_out=500 if gpus else 64, reads_images=policy.may_read_images)
         return planned, choose_reward(given.reward, planned, partial(can_take_instruction, tokenizer, planned.task))
@@ -166,6 +185,8 @@ def _typed_command(context: typer.Context) -> list[str]:
         value, option = context.params.get(parameter.name or ""), parameter.opts[0]
         if value and not option.startswith("--"):
             words.append(str(value))
+        elif isinstance(value, list | tuple):
+            words += [word for item in value for word in (option, item)]
         elif value is True:
             words.append(option)
         elif value or (value is not None and parameter.name in ("gpus", "answer_field")):

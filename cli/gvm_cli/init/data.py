@@ -90,7 +90,7 @@ def plan_data(
     if rows is None:
         note = f"{most_held_out} rows are held out for evaluation."
         return replace(plan, num_held_out=most_held_out, evaluation_note=note)
-    is_compared = ":" not in options.reward  # a built-in reward reads the answers
+    is_compared = options.is_compared
     rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field or ""))
     training, images, column_notes = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
     training, parts = read_parts(training, options.answer_parts) if is_compared else (training, "")

@@ -15,6 +15,9 @@ from gvm_checks.plan.fields import Fields, with_entries
 
 _COMMENTS = {
     "dataset.maxPromptTokens": "longer prompts are dropped",
+    "environment.stepTimeoutSeconds": "between two requests of the agent",
+    "environment.maxToolResultTokens": "longer results are cut",
+    "environment.concurrency": "episodes at the same time, each in a process",
     "reward.type": "math | exact | regex | python | http",
     "algorithm.name": "raft | raftpp | grpo | dr_grpo | rloo | maxrl",
     "algorithm.samplesPerIteration": "the batch",

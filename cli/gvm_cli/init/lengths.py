@@ -35,7 +35,7 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> tuple[int, 
     text = min(max(1024 if has_gpus else 256, text), context_tokens(model, data) // 2, 16_384 if has_gpus else 4096)
     if max(_percentile(usable, 50), data.shortest_held_out) > text:
         text = needed
-    limit = min(text + data.images_per_prompt * model.tokens_per_image, longest)
+    limit = min(text + _added_tokens(model, data), longest)
     num_prompts = data.num_prompts or 2**20
     if not data.lengths:
         return limit, num_prompts
@@ -49,9 +49,15 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> tuple[int, 
 
 
 def mean_prompt_tokens(model: Model, data: DataPlan, limit: int) -> int:
-    """The mean length of the prompts that are trained on, with their images. 0 if it was not measured."""
+    """The mean length of the prompts that are trained on, with their images and tools. 0 if it was not measured."""
     tokens = data.tokens[: bisect.bisect(data.tokens, limit)]
-    return min(math.ceil(fmean(tokens)) + data.images_per_prompt * model.tokens_per_image, limit) if tokens else 0
+    return min(math.ceil(fmean(tokens)) + _added_tokens(model, data), limit) if tokens else 0
+
+
+def _added_tokens(model: Model, data: DataPlan) -> int:
+    """What a prompt has besides its row's text. Tools get a share of the context, and the rest from the response."""
+    opening = min(data.episodes.opening_tokens, context_tokens(model, data) // 8) if data.episodes else 0
+    return opening + data.images_per_prompt * model.tokens_per_image
 
 
 def _percentile(ascending: Sequence[int], percent: int = _PERCENTILE) -> int:

@@ -39,6 +39,24 @@ class DataOptions:
     answer_parts: str = ""
     reward: str = ""
 
+    @property
+    def is_compared(self) -> bool:
+        """Whether the reward is a built-in one, which compares responses with the answers."""
+        return self.reward in ("", "math", "exact")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EpisodePlan:
+    """The user's code that leads through a job's episodes."""
+
+    tools: Sequence[str] = ()
+    class_: str = ""
+    agent: str = ""
+    has_reward: bool = False
+    """Whether the class has `get_reward`."""
+    opening_tokens: int = 0
+    """What the descriptions of tools, or an agent's instructions, add to a row's prompt."""
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DataPlan:
@@ -55,6 +73,8 @@ class DataPlan:
     """The columns with known acceptance rates and with images, if there are any."""
     images_per_prompt: int = 0
     has_tools: bool = False
+    episodes: EpisodePlan | None = None
+    """None if a response is a single turn."""
     template: str = "{prompt}"
     task: Task | None = None
     """The training rows, before any instruction is added. None if they could not be read."""
@@ -93,5 +113,5 @@ class RewardPlan:
 
     @property
     def is_own(self) -> bool:
-        """Whether it is the user's function or service, whose values only real responses show."""
-        return self.type in ("python", "http")
+        """Whether it is the user's function, service or environment, whose values only real responses show."""
+        return self.type in ("python", "http", "environment")

@@ -7,11 +7,15 @@ from gvm_api.spec.policies import GROUP
 from gvm_checks.plan.fields import Fields
 from gvm_cli.init.lengths import context_tokens, prompt_limit
 from gvm_cli.init.model import Model
-from gvm_cli.init.plan import DataPlan, RewardPlan
+from gvm_cli.init.plan import DataPlan, EpisodePlan, RewardPlan
 from gvm_host.model_verdict import needs_bfloat16_on_cpus
 
 _MAX_SAMPLES_PER_PROMPT = 100
 """25 passes with groups of four. Published runs of GRPO lose almost nothing by that many (arXiv 2509.25300)."""
+_AGENT_STEP_SECONDS = 300
+"""Between two requests, an agent may start its framework, run several tools, or wait for a judge."""
+_EPISODES_ON_CPUS = 16
+"""Each is a process, for which a laptop needs the memory."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -42,6 +46,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     prompt_tokens, num_prompts = prompt_limit(recipe.model, recipe.data, has_gpus=num_gpus > 0)
     data, reward, one_gpu = recipe.data, recipe.reward, {"nvidia.com/gpu": 1} if num_gpus else None
     batch, num_iterations = _batch_and_length(recipe, num_gpus, num_prompts)
+    response_tokens = _response_limit(recipe, num_gpus, prompt_tokens)
     fields: Fields = {
         "model.path": recipe.model.path,
         "model.dtype": "bfloat16" if not num_gpus and needs_bfloat16_on_cpus(recipe.model.config) else None,
@@ -51,17 +56,18 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "dataset.promptField": data.question,
         "dataset.answerField": data.answer,
         "dataset.imageField": data.images or None,
-        "dataset.showTools": data.has_tools or None,
+        "dataset.showTools": (data.has_tools and data.episodes is None) or None,
         "dataset.systemPrompt": reward.instruction or None,
         "dataset.promptTemplate": data.template,
         "dataset.maxPromptTokens": prompt_tokens,
+        **(_episode_fields(data.episodes, num_gpus, response_tokens) if data.episodes else {}),
         "reward.type": reward.type,
         "reward.function": reward.function or None,
         "reward.url": reward.url or None,
         "reward.pattern": reward.pattern or None,
         "reward.ignore": list(reward.ignore) or None,
         "reward.requireOrder": reward.require_order,
-        "rollout.maxResponseTokens": _response_limit(recipe, num_gpus, prompt_tokens),
+        "rollout.maxResponseTokens": response_tokens,
         "rollout.resources.limits": one_gpu,
         "learner.resources.limits": one_gpu,
         "algorithm.name": recipe.algorithm or None,
@@ -74,10 +80,24 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     return {path: value for path, value in fields.items() if value is not None}
 
 
+def _episode_fields(episodes: EpisodePlan, num_gpus: int, response_tokens: int) -> Fields:
+    """A single result may take a quarter of an episode's tokens."""
+    return {
+        "environment.tools": list(episodes.tools) or None,
+        "environment.class": episodes.class_ or None,
+        "environment.agent": episodes.agent or None,
+        "environment.stepTimeoutSeconds": _AGENT_STEP_SECONDS if episodes.agent else None,
+        "environment.maxToolResultTokens": max(1, response_tokens // 4),
+        "environment.concurrency": None if num_gpus else _EPISODES_ON_CPUS,
+    }
+
+
 def _response_limit(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> int:
     room = context_tokens(recipe.model, recipe.data) - prompt_tokens
     if (chosen := recipe.max_response_tokens) is None:
         on_gpus, on_cpus = (recipe.thinking_tokens, 2048) if recipe.model.thinks else (3072, 256)
+        if recipe.data.episodes:  # all turns and results share the limit
+            on_gpus, on_cpus = (recipe.thinking_tokens, 4096) if recipe.model.thinks else (8192, 1024)
         return min(on_gpus if num_gpus else on_cpus, room)
     if recipe.model.longest_sequence and chosen > room:
         raise ValueError(

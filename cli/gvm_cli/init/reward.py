@@ -22,9 +22,9 @@ def check_option(option: str, parts: str) -> None:
     """Raise ValueError unless `--reward` is empty, built in, a function or an address, and `--answer-parts` fits it."""
     if parts and parts not in ANSWER_PARTS:
         raise ValueError(f"--answer-parts: {parts!r} is not known; write one of {', '.join(ANSWER_PARTS)}")
-    if parts and ":" in option:
+    if parts and (":" in option or option == "environment"):
         raise ValueError("--answer-parts is for math and exact, and your own reward gets the whole answer; remove it")
-    if option in ("", "math", "exact"):
+    if option in ("", "math", "exact", "environment"):
         return
     if "://" in option:
         if not IS_ADDRESS.evaluate(RewardSpec.model_construct(url=option)):  # the message must not repeat a password
@@ -35,8 +35,8 @@ def check_option(option: str, parts: str) -> None:
         is_function = function.isidentifier()
         meant = f"{module.removesuffix('.py').rpartition('/')[2]}:{function}" if is_function else "rewards:correct"
         raise ValueError(
-            f"--reward: {option!r} is not math, exact, http://HOST:PORT/PATH or module:function; write, for example, "
-            f"{meant}"
+            f"--reward: {option!r} is not math, exact, environment, http://HOST:PORT/PATH or module:function; write, "
+            f"for example, {meant}"
         )
 
 
@@ -48,6 +48,8 @@ def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool
     Raises:
         ValueError: none is named, and no built-in reward can judge the answers.
     """
+    if option == "environment":
+        return RewardPlan(type=option, note=f"The reward is what your class or agent returns. {_VALUE}")
     if "://" in option:
         note = f"The reward is your service, which was not called; try it with gvm validate --call-services. {_VALUE}"
         return RewardPlan(type="http", url=option, note=note)
@@ -59,7 +61,7 @@ def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool
 
 def takes_answers(option: str) -> bool:
     """Whether `--reward` is a function that gets a row's answer. The job's check reports one that cannot be loaded."""
-    if "://" in option:
+    if "://" in option or option == "environment":
         return False
     sys.path.insert(0, str(Path.cwd()))  # for its worker, as in the learner
     try:

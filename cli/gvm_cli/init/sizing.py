@@ -264,6 +264,11 @@ def _recipe_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"samples{f' ({total:.3g} samples per prompt in all)' if data.is_counted else ''}, "
         f"of up to {spec.rollout.max_response_tokens:,} tokens (--max-response-tokens)."
     )
+    if spec.environment is not None:
+        yield (
+            f"A sample is an episode of up to {spec.environment.max_turns} turns (environment.maxTurns), which share "
+            "that limit with the results of tools. Estimates leave out the time and memory that your code takes."
+        )
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:
         yield (

@@ -30,8 +30,20 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> Started:
     """Workers for as long as the stack is open.
 
     Raises:
-        ValueError: the user's code cannot be used. The message names the spec's field.
+        ValueError: the user's code cannot be used, or not with the job's reward. The message names the spec's field.
     """
+    started = await _start(stack, spec)
+    _check_reward(spec, started.description)
+    return started
+
+
+async def describe(spec: JobSpec) -> hosted.Description:
+    """What the user's code says about itself, whatever the job's reward is. Raises like `start_workers`."""
+    async with AsyncExitStack() as stack:
+        return (await _start(stack, spec)).description
+
+
+async def _start(stack: AsyncExitStack, spec: JobSpec) -> Started:
     environment, rollout = spec.environment, spec.rollout
     assert environment is not None
     places = (rollout.fixed_concurrency or MOST_EPISODES) * rollout.data_parallel_size * rollout.replicas
@@ -62,6 +74,13 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> Started:
     except CallError as error:
         await workers.close()  # now, because the next attempt after an outage has its own
         raise SpecError(f"spec.environment.{field}", f"{name} {error}") from error
+    return Started(workers, description, endpoint)
+
+
+def _check_reward(spec: JobSpec, description: hosted.Description) -> None:
+    environment = spec.environment
+    assert environment is not None
+    name = environment.class_ or ", ".join(environment.tools)
     types = {part.type for part in spec.reward.resolved_parts}
     if "environment" in types and not (description.has_reward or environment.agent):
         raise SpecError("spec.reward", f"type environment needs a class with get_reward, which {name} lacks", "add it")
@@ -72,4 +91,3 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> Started:
             "set reward.type: environment, or add a part of that type to reward.parts, with weight 0 if it is only to "
             "be reported",
         )
-    return Started(workers, description, endpoint)
