@@ -16,6 +16,7 @@ from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_cli.export.base import Base, source_job
+from gvm_cli.export.serve_command import ServeCommand
 from gvm_cli.export.writing import Format
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 from gvm_runs.directory import RunDirectory
@@ -43,11 +44,13 @@ def model_card(
     form: Format,
     notes: Sequence[str],
     program: str = "",
+    serving: ServeCommand | None = None,
     switches: Sequence[Switch] = (),
 ) -> str:
     """The text of README.md.
 
     `name` is the model's repository or folder, `notes` say how to sample from it, and `program` is its `snippet`.
+    A model that was trained on episodes has `serving` instead.
     `spec` has the settings that trained the chosen iteration, and `switches` are the changes that led to them.
     """
     algorithms = [
@@ -99,7 +102,7 @@ def model_card(
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
         _code_block(yaml_format.dump_quoted(public(_prompts(spec))), "yaml"),
-        *_use(spec, program),
+        *_use(spec, program, serving),
         "## Sampling",
         " ".join(notes),
         "## Evaluation",
@@ -164,12 +167,13 @@ def _environment(environment: EnvironmentSpec) -> str:
     return " and ".join(parts)
 
 
-def _use(spec: JobSpec, program: str) -> list[str]:
+def _use(spec: JobSpec, program: str, serving: ServeCommand | None) -> list[str]:
     """No program can repeat an episode without the user's code."""
-    if spec.environment is None:
+    if spec.environment is None or serving is None:
         return ["## Use", _code_block(program, "python")] if program else []
-    serve = "Serve it behind an OpenAI-compatible endpoint, as with `vllm serve`"
-    return ["## Use", f"{serve}, and run it with {_environment(spec.environment)}, as in training."]
+    client = f"Then run it with {_environment(spec.environment)}, at `http://HOST:8000/v1`."
+    limit = f"In training, a tool's result was cut after {spec.environment.max_tool_result_tokens:,} tokens."
+    return ["## Use", "Serve it with vLLM:", _code_block(serving.text, "sh"), " ".join([client, *serving.notes, limit])]
 
 
 def _starting_adapter(run: RunDirectory) -> Iterator[str]:

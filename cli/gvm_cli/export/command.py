@@ -13,6 +13,7 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.job import POLICY_PATH
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import Base, check_base, find_base
+from gvm_cli.export.serve_command import serve_command
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
@@ -155,6 +156,7 @@ def _write(
             form=form,
             notes=notes,
             program=program,
+            serving=serve_command(folder, job.spec, base, name=name),
             switches=history.switches,
         )
         (folder / "README.md").write_text(text, encoding="utf-8")
