@@ -22,8 +22,9 @@ Row = dict[str, Any]
 
 _PREVIEW_PROMPTS, _PREVIEW_ROWS, _PREVIEW_CHARACTERS = 16, 48, 4000
 _PREVIEW_PARTS = 16
-"""Most parts of a conversation that are shown, taken from its beginning and its end. Several get half as many each."""
+"""Most parts of a conversation that are shown, taken from its beginning and its end."""
 _PREVIEW_CONVERSATIONS = 6
+"""Most conversations that are shown. More than half of this number get half as many parts each."""
 _GROUP_TOKENS = 2**20
 """Tokens per Parquet row group, which is held in memory several times while it is written."""
 _DICTIONARY_BYTES = 2**25
@@ -140,7 +141,8 @@ def _preview_parts(row: Row) -> list[Part]:
     """The first and last parts of an episode's first and last conversations."""
     messages = json.loads(row["messages"])
     conversations = sections(messages, unpacked(row["conversations"] or (), messages))
-    most_parts = _PREVIEW_PARTS if len(conversations) == 1 else _PREVIEW_PARTS // 2
+    are_many = len(conversations) > _PREVIEW_CONVERSATIONS // 2
+    most_parts = _PREVIEW_PARTS // 2 if are_many else _PREVIEW_PARTS
     if (num_hidden := len(conversations) - _PREVIEW_CONVERSATIONS) > 0:
         gap: Part = (f"{counted(num_hidden, 'more conversation')}; gvm samples prints all", None)
         conversations[_PREVIEW_CONVERSATIONS // 2 : -_PREVIEW_CONVERSATIONS // 2] = [[gap]]
