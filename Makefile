@@ -15,8 +15,8 @@ PARALLEL := --numprocesses auto --maxprocesses 8 --no-loadscope-reorder
 MLFLOW := build/mlflow-server/bin/mlflow
 # Nor does OpenEnv.
 OPENENV := build/openenv/bin/openenv
-# openai-agents is only needed by one test. The pins have all its dependencies but one.
-AGENTS := build/openai-agents
+# Nor do the frameworks for agents. Only the processes of the tests' episodes import them.
+FRAMEWORKS := build/frameworks
 
 # What `make test` and `make test-integration` leave out because it takes long, or a GPU.
 APART := not slow and not gpu
@@ -26,7 +26,7 @@ REAL_SHAPES := tests/integration/test_real_shapes.py
 # The slow tests write models of many gigabytes. Only the files of a failed test are kept.
 TIDY := -o tmp_path_retention_policy=failed
 
-.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e soak release-check release-golden clean help
+.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-agents test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e soak release-check release-golden clean help
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -86,9 +86,12 @@ test-larger: $(READY) ## the last two in one session, which imports the librarie
 test-cluster: $(READY) ## the operator, the chart and the commands on a Kubernetes control plane, one test at a time
 	$(BIN)/python -m pytest -m "$(APART)" tests/cluster
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers: about two and a half hours on two cores, and most of 24 GB of memory
-	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) --numprocesses 2 --no-loadscope-reorder -m slow --ignore=$(REHEARSALS) --ignore=$(REAL_SHAPES) tests
+test-slow: $(READY) $(MLFLOW) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers: about two and a half hours on two cores, and most of 24 GB of memory
+	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) --numprocesses 2 --no-loadscope-reorder -m slow --ignore=$(REHEARSALS) --ignore=$(REAL_SHAPES) tests
 	$(BIN)/python -m pytest $(TIDY) -m slow $(REAL_SHAPES)
+
+test-agents: $(READY) $(FRAMEWORKS) ## real frameworks for agents play and train
+	GVM_TEST_FRAMEWORKS=$(CURDIR)/$(FRAMEWORKS) $(BIN)/python -m pytest tests/agents
 
 test-rehearsal: $(READY) ## the jobs that gvm init writes for GPUs: a small model trains in bfloat16, is interrupted, resumes and is exported
 	$(BIN)/python -m pytest $(TIDY) -m slow $(REHEARSALS)
@@ -107,8 +110,10 @@ $(OPENENV): | $(READY)
 	$(BIN)/python -m venv $(dir $(@D))
 	$(@D)/pip install --quiet openenv==0.10.0
 
-$(AGENTS): | $(READY)
-	$(BIN)/python -m pip install --quiet --no-deps --target $@ openai-agents==0.30.0 griffelib==2.5.0
+$(FRAMEWORKS): | $(READY)
+	$(BIN)/python -m pip install --quiet --no-warn-conflicts --target $@ openai-agents==0.33.1 langchain==1.7.2 \
+		langchain-openai==1.8.11 langchain-anthropic==1.9.4 'pydantic-ai-slim[openai,anthropic]==2.86.0' \
+		smolagents==1.26.2 litellm==1.117.1 anthropic==2.25.0
 
 gpu: ## on a machine with NVIDIA GPUs: a probe and init's jobs (MODEL=, DATASET=), tests and benchmarks (ONLY=first-hour skips those), into docs/gpu-results.md
 	@PATH="$$PATH:/usr/lib/wsl/lib" nvidia-smi -L >/dev/null 2>&1 || { echo "make: no NVIDIA GPU here; run make gpu on a machine that has one"; exit 1; }

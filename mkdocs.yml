@@ -45,7 +45,8 @@ nav:
 - Your task:
   - Data: tutorials/own-data.md
   - Rewards: tutorials/own-reward.md
-  - Tools and agents: tutorials/tools.md
+  - Tools: tutorials/tools.md
+  - Agents: tutorials/agents.md
   - Models, adapters and images: models.md
   - Supervised fine-tuning: sft.md
   - Learning from a teacher: distillation.md

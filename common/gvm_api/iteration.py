@@ -432,10 +432,10 @@ class Sampled(Figures):
 
     episode_events: dict[str, int] | None = None
     """How often a tool's result was cut (`result_cut`) or masked (`result_masked`), a turn looked like a call but could
-    not be read (`call_unread`), a quoted argument was converted to its declared type (`argument_converted`), the
-    policy made an agent fail (`episode_spoiled`), an episode was not judged because its environment failed
-    (`episode_failed`), and an episode was cut off by the agent's own `max_tokens` (`request_limit`) or by
-    `environment.maxTurns` (`turn_limit`). Null if none of that happened."""
+    not be read (`call_unread`), a quoted argument was converted to its declared type (`argument_converted`), an agent
+    changed its history (`history_rewritten`), the policy made an agent fail (`episode_spoiled`), an episode was not
+    judged because its environment failed (`episode_failed`), and an episode was cut off by the agent's own `max_tokens`
+    (`request_limit`) or by `environment.maxTurns` (`turn_limit`). Null if none of that happened."""
 
     @property
     def tokens_generated(self) -> int:

@@ -63,7 +63,7 @@ class Agent:
 
     async def retry_forever(self, messages: list[Any]) -> None:
         while True:
-            await asyncio.gather(self.ask(messages, n=2), return_exceptions=True)
+            await asyncio.gather(self.ask(messages, n=0), return_exceptions=True)
 
     async def request(self, messages: list[Any]) -> None:
         await self.ask(**{"messages": messages} | self.data["options"])
@@ -74,8 +74,8 @@ class Agent:
         )
         return eval(self.data["code"], {"reply": reply, "said": reply.choices[0].message, "json": json, "os": os})
 
-    async def use_an_old_key(self, messages: list[Any]) -> None:
-        self.api = self.api.with_options(api_key=self.data["key"])
+    async def use_an_old_url(self, messages: list[Any]) -> None:
+        self.api = self.api.with_options(base_url=self.data["url"])
         await self.ask(messages)
 
     async def use_variables(self, messages: list[Any]) -> float:
@@ -83,8 +83,8 @@ class Agent:
         await self.ask(messages)
         return len((await self.api.models.list()).data)
 
-    async def use_responses(self, _: list[Any]) -> None:
-        await self.api.responses.create(model="x", input="Go.")
+    async def use_completions(self, _: list[Any]) -> None:
+        await self.api.completions.create(model="x", prompt="Go.")
 
     async def evaluate(self, messages: list[Any]) -> Any:
         await self.ask(messages)

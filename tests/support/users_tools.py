@@ -10,7 +10,7 @@ import time
 from typing import Any
 
 
-async def shout(text: str) -> str:
+async def shout(text: str):
     """Repeat a text loudly.
 
     Args:
@@ -33,7 +33,7 @@ class Counter:
         self.num_resets += 1
         return eval(on_reset)
 
-    def add(self, step: int) -> int:
+    def add(self, step: int):
         """Add to the counter.
 
         Args:
@@ -42,7 +42,7 @@ class Counter:
         self.count += step
         return self.count
 
-    def python(self, code: str) -> Any:
+    def python(self, code: str):
         """Evaluate an expression.
 
         Args:

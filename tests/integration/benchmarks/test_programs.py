@@ -61,6 +61,12 @@ def test_shared_prefixes_give_the_same_gradient():
     assert float(table["gradient norm"][2].split()[0]) == pytest.approx(1, abs=1e-3)
 
 
+@pytest.mark.parametrize("api", ["chat/completions", "responses", "messages"])
+def test_an_agents_turns_are_timed_beside_the_whole_rendering(api):
+    (result,) = results("agent_endpoint", "--episodes=2", "--turns=3", f"--api={api}", "--json")
+    assert min(result["our_ms_2_episodes_3_turns"], result["peers_ms_3_turns"]) > 0
+
+
 def test_sampling_is_compared_with_the_plain_endpoint():
     (result,) = results("sampling", "--repeats=1", "--json")
     assert min(shape["ratio"][1] for shape in result["shapes"]) > 0

@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from gvm_api.iteration import Decision
 from gvm_api.wire import PriorSource
+from gvm_tasks.datatypes.constraint import AllowedTokens
 from gvm_tasks.datatypes.frame import NO_FRAME, Frame
 from gvm_tasks.datatypes.prompt import Prompt as Prompt
 from gvm_tasks.images.placement import ModelInput
@@ -73,6 +74,9 @@ class EpisodeRecord:
     """The first tool error, in one line."""
     num_tool_tokens: int = 0
     """Tokens between the policy's turns."""
+    num_untrained_read: int = 0
+    num_untrained_written: int = 0
+    """Tokens of the turns in which the policy stood in for another model. They are not among the rollout's tokens."""
     tool_seconds: float = 0.0
     """Time spent in the tools or in the agent."""
     events: Mapping[str, int] = field(default_factory=dict)
@@ -120,6 +124,8 @@ class Rollout:
     """[T]: which tokens the policy sampled. The others are only its context, and carry no loss."""
     starts: tuple[int, ...] = ()
     """See `TokenSequence.starts`."""
+    allowed: AllowedTokens | None = None
+    """See `TokenSequence.allowed`."""
     text: _Utf8 = _Utf8()
     """What the reward reads."""
     frame: Frame = NO_FRAME

@@ -1,8 +1,4 @@
-"""Converts between messages and token IDs: renders what the policy reads, and parses what it wrote.
-
-What the policy wrote is never encoded again. Later messages are rendered behind a placeholder for its turn, and only
-the tokens after that turn are kept.
-"""
+"""Converts between messages and token IDs: renders what the policy reads, and parses what it wrote."""
 
 import copy
 import inspect
@@ -21,13 +17,12 @@ from trl import chat_template_utils as trl_templates
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
+from gvm_tasks.environments.tool_calls import Call, with_declared_types
 from gvm_tasks.environments.tool_calls import Tools as Tools
-from gvm_tasks.environments.tool_calls import with_declared_types
 from gvm_tasks.environments.turn_format import TurnFormat, recognise
+from gvm_tasks.environments.turns import Message as Message
 from gvm_tasks.prompts.template_date import TemplateDate
-
-Message = dict[str, Any]
-"""As chat templates take it: `content` is text, and the arguments of `tool_calls` are objects."""
+from gvm_tasks.rewards import thinking
 
 _TOKEN_BOUNDARY = "\ufdd0"
 """A noncharacter. The text on its two sides is encoded separately, so no token reaches across it."""
@@ -35,6 +30,7 @@ _PLACEHOLDER = "seventeen"
 _QUESTION, _ANSWER = ({"role": role, "content": _PLACEHOLDER} for role in ("user", "assistant"))
 _END_OF_CALL = "<|eom_id|>"
 """Llama 3 ends a turn with it if it expects a tool's result."""
+_PARSING_ERRORS = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
 
 
 class UnrenderableError(SpecError):
@@ -70,11 +66,11 @@ class ChatFormat:
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
         self._date, self._variables = TemplateDate(date), spec.model.chat_template_kwargs
         self._max_result_tokens = spec.environment.max_tool_result_tokens
+        self._converts_arguments = spec.environment.agent is None  # an agent gets its calls as vLLM would give them
+        self._family = self.turn_format.family
         self._response_template = _compile_response_template(tokenizer.response_template)
-        usual, self._family = self.turn_format.response_template, self.turn_format.family
-        if usual and self._family is not None:
-            fields = {name: field_format for name, field_format in usual["fields"].items() if name != "tool_calls"}
-            self._response_template = _compile_response_template(usual | {"fields": fields})
+        self._template_without_calls = _compile_response_template(_without_calls(tokenizer.response_template))
+        self.has_developer_role = re.search(r"""["']developer["']""", str(tokenizer.chat_template)) is not None
         reserved = {"messages", *inspect.signature(tokenizer.apply_chat_template).parameters}
         self._template_names = set(re.findall(r"\w+", str(tokenizer.chat_template))) - reserved
         added = tokenizer.added_tokens_decoder
@@ -93,28 +89,69 @@ class ChatFormat:
         """Whether the chat template has this variable, and an agent may set it."""
         return name in self._template_names
 
-    def opening(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> RenderedText:
-        """A whole conversation, up to where the policy continues. It continues a last message of the assistant.
+    def text_of(
+        self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any], *, continues_last: bool = False
+    ) -> str:
+        """A whole conversation, up to where the policy writes. It has marks that only `encode` understands.
 
         Raises:
             UnrenderableError: the template rejects the messages, or the model cannot call tools.
         """
         if tools and self.why_no_tools:
             raise UnrenderableError.wrapping(self.why_no_tools)
-        first_turn = next((at for at, message in enumerate(messages) if message["role"] == "assistant"), len(messages))
-        safe = [self._escape_message(message, is_result=at > first_turn) for at, message in enumerate(messages)]
-        ending = "continue_final_message" if messages[-1]["role"] == "assistant" else "add_generation_prompt"
         if tools != self._tools[0]:
             self._tools = tools, _escape_texts(list(tools), self._in_prompts)
         with_tools = {"tools": self._tools[1]} if tools else {}
-        text = self._render(safe, {**variables, **with_tools, ending: True})
-        return RenderedText(text.replace(_TOKEN_BOUNDARY, ""), self._encode(text))
+        ending = "continue_final_message" if continues_last else "add_generation_prompt"
+        return self._render(self._escaped(messages), {**variables, **with_tools, ending: True})
+
+    def text_added_by(self, messages: Sequence[Message], variables: Mapping[str, Any]) -> str | None:
+        """What a turn and the messages after it add to the prompt of a made-up question. None if they change it."""
+        prompting = {**variables, "add_generation_prompt": True}
+        before = self._render_cached([_QUESTION], prompting)
+        after = self._render([_QUESTION, *self._escaped(messages)], prompting)
+        return after[len(before) :] if after.startswith(before) else None
+
+    def encode(self, text: str) -> list[int]:
+        """The tokens of a rendered text."""
+        pieces = self._tokenizer(text.split(_TOKEN_BOUNDARY), add_special_tokens=False, verbose=False).input_ids
+        return [token_id for piece in pieces for token_id in piece]
+
+    def encode_after(self, text: str, earlier_text: str, earlier_ids: tuple[int, ...]) -> tuple[int, ...]:
+        """Like `encode`, for a text that may begin with an earlier one. Nothing changes before a special token."""
+        backwards = range(len(earlier_ids) - 1, -1, -1)
+        last_special = next((at for at in backwards if earlier_ids[at] in self._special), None)
+        if last_special is None or not text.startswith(earlier_text):
+            return tuple(self.encode(text))
+        position = earlier_text.rindex(self._special[earlier_ids[last_special]])
+        return earlier_ids[:last_special] + tuple(self.encode(text[position:]))
+
+    def reasoning_end(self, variables: Mapping[str, Any]) -> str | None:
+        """The tag that closes the reasoning of a turn with these variables. None if the model does not reason in it."""
+        prompt = self._render_cached([_QUESTION], {**variables, "add_generation_prompt": True})
+        if self.turn_format.reasoning_key is None or thinking.closed_by(prompt):
+            return None
+        return next((tag for tag in thinking.TAGS.values() if tag in str(self._tokenizer.chat_template)), None)
+
+    def text_of_call(self, call: Call) -> str:
+        """A turn with only this call, without the token that ends it."""
+        prompt = self._render_cached([_QUESTION], {"add_generation_prompt": True})
+        calls = [{"type": "function", "function": call, "id": "call00001"}]
+        whole = self._render([_QUESTION, {"role": "assistant", "content": "", "tool_calls": calls}], {})
+        return whole.removeprefix(prompt).rstrip().removesuffix(self._end_of_turn)
+
+    def calls_in(self, text: str, tools: Tools) -> list[Call]:
+        """The calls of a first turn with this text."""
+        prompt = self._render_cached([_QUESTION], {"add_generation_prompt": True})
+        message = self.read(self.encode(text + self._end_of_turn), after=prompt, tools=tools)
+        return [call["function"] for call in message.get("tool_calls", ())]
 
     def continuation(
         self, turn: Message, last_token: int, messages: Sequence[Message], variables: Mapping[str, Any]
     ) -> RenderedText | None:
         """What lies between a turn of the policy and its next one. None if the template cannot append the messages.
 
+        The sampled tokens stay as they are: the messages are rendered behind a placeholder for the turn.
         `turn` is as `read` parsed it, `last_token` is its last sampled one, and `messages` follow it.
 
         Raises:
@@ -124,15 +161,14 @@ class ChatFormat:
             return None
         calls = [call | {"function": call["function"] | {"arguments": {}}} for call in turn.get("tool_calls", ())]
         placeholder = {"role": "assistant", "content": "", "tool_calls": calls} if calls else _ANSWER
-        start = [_QUESTION, self._escape_message(placeholder, is_result=False)]
+        start = [_QUESTION, *self._escaped([placeholder])]
         try:
             before = self._render_cached(start, variables).rstrip()
         except UnrenderableError:
             if len(calls) < 2:
                 raise
             return self.continuation(turn | {"tool_calls": calls[:1]}, last_token, messages, variables)  # as Llama 3's
-        safe = [self._escape_message(message, is_result=True) for message in messages]
-        whole = self._render([*start, *safe], {**variables, "add_generation_prompt": True})
+        whole = self._render([*start, *self._escaped(messages)], {**variables, "add_generation_prompt": True})
         if not whole.startswith(before):
             return None
         text = whole[len(before) :]
@@ -142,15 +178,23 @@ class ChatFormat:
             text = text.removeprefix(last) if last and text.startswith(last) else self._end_of_turn + text
         # Behind a special token, because some tokenizers put a space before the start of a text.
         anchor = next(iter(self._special.values()), "")
-        return RenderedText(text.replace(_TOKEN_BOUNDARY, ""), self._encode(anchor + text)[bool(anchor) :])
+        return RenderedText(text, self.encode(anchor + text)[bool(anchor) :])
 
     def read(self, token_ids: Sequence[int], *, after: str, tools: Tools) -> Message:
-        """The message that the policy wrote after a text. A turn with a malformed call is only text."""
+        """The message that the policy wrote after a text, with its reasoning apart.
+
+        Without tools, calls stay part of the text. So does a malformed one.
+        """
         text = self.decode(token_ids)
         ending = self._special.get(token_ids[-1], "")
-        if self._response_template is not None and tools:
-            with suppress(ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        after = after.replace(_TOKEN_BOUNDARY, "")
+        if tools and self.turn_format.reads_calls:
+            with suppress(*_PARSING_ERRORS):
                 return _validate_turn(self._parse_turn(text, ending, after, tools), ending)
+        if self.turn_format.reasoning_key is not None:
+            with suppress(*_PARSING_ERRORS):
+                parsed = self._tokenizer.parse_response(text, self._template_without_calls, prefix=after)
+                return _validate_turn(parsed, ending)
         return {"role": "assistant", "content": text.removesuffix(ending)}
 
     def decode(self, token_ids: Sequence[int], *, is_plain: bool = False) -> str:
@@ -165,13 +209,14 @@ class ChatFormat:
         if message["role"] != "tool" or len(text.encode()) < max_tokens:
             return message
         head = text[: max_tokens * MAX_CHARACTERS_PER_TOKEN]
-        token_ids = self._encode(_escape_texts(head, self._in_results))
+        token_ids = self.encode(_escape_texts(head, self._in_results))
         if head == text and len(token_ids) <= max_tokens:
             return message
         return message | {"content": self.decode(token_ids[:max_tokens]).rstrip("\ufffd") + "…"}
 
     def _parse_turn(self, text: str, ending: str, after: str, tools: Tools) -> Any:
-        template, parse = self._response_template, self._tokenizer.parse_response
+        template = self._response_template if self._family is None else self._template_without_calls
+        parse = self._tokenizer.parse_response
         prefill = template.truncate_past_last_anchor(after)
         whole = (prefill + text).removesuffix(ending)
         start = self._family and self._family.start.search(whole)
@@ -181,13 +226,19 @@ class ChatFormat:
         if not calls:
             raise ValueError("the turn has no call that can be read")
         parsed: Any = parse(whole[: start.start()], template, prefix=after.removesuffix(prefill))
-        return parsed | {"tool_calls": [{"function": with_declared_types(call, tools)} for call in calls]}
+        if self._converts_arguments:
+            calls = [with_declared_types(call, tools) for call in calls]
+        return parsed | {"tool_calls": [{"function": call} for call in calls]}
 
-    def _escape_message(self, message: Message, *, is_result: bool) -> Message:
-        """The message, in which nothing becomes a special token. In a result, nothing becomes a template's tag."""
-        is_result = is_result and message["role"] != "assistant"
-        safe: Message = _escape_texts(message, self._in_results if is_result else self._in_prompts)
-        return safe
+    def _escaped(self, messages: Sequence[Message]) -> list[Message]:
+        """The messages, in which nothing becomes a special token. In a result, nothing becomes a template's tag."""
+        escaped = []
+        for message in messages:
+            safe = _escape_texts(message, self._in_results if message["role"] == "tool" else self._in_prompts)
+            if "reasoning_content" in safe:  # vLLM gives templates both names
+                safe["reasoning"] = safe["reasoning_content"]
+            escaped.append(safe)
+        return escaped
 
     def _render_cached(self, messages: list[Message], variables: Mapping[str, Any]) -> str:
         key = repr((messages, variables))
@@ -204,10 +255,6 @@ class ChatFormat:
             raise UnrenderableError(
                 "spec.model.chatTemplate", f"the template rejects the messages ({error})"
             ) from error
-
-    def _encode(self, text: str) -> list[int]:
-        pieces = self._tokenizer(text.split(_TOKEN_BOUNDARY), add_special_tokens=False, verbose=False).input_ids
-        return [token_id for piece in pieces for token_id in piece]
 
 
 def _require_chat_template(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> None:
@@ -238,6 +285,12 @@ def _set_templates(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, turn_forma
             "describe that with a `response_template` of transformers",
         )
     return None
+
+
+def _without_calls(template: dict[str, Any] | None) -> dict[str, Any] | None:
+    if template is None:
+        return None
+    return template | {"fields": {name: field for name, field in template["fields"].items() if name != "tool_calls"}}
 
 
 def _compile_response_template(template: dict[str, Any] | None) -> Any:

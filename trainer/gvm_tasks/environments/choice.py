@@ -69,8 +69,7 @@ async def open_environment(
             raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
         single_turn = SingleTurn(text, reward)
         return OpenEnvironment(Groups(single_turn, reward) if spec.reward.compares_groups else single_turn)
-    from gvm_tasks.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
-    from gvm_tasks.environments.chat_format import ChatFormat
+    from gvm_tasks.environments.chat_format import ChatFormat  # single turns do not need TRL
     from gvm_tasks.environments.episodes import EpisodeRunner, Episodes
     from gvm_tasks.environments.tool_loop import ToolLoop
 
@@ -80,6 +79,8 @@ async def open_environment(
     if endpoint is None:
         runner = ToolLoop(spec, dict(description.tools))
     else:
+        from gvm_tasks.environments.agent_run import AgentRun  # only agents need the packages openai and anthropic
+
         runner = AgentRun(spec.environment, endpoint)
     repeater = None if services is None else Repeater(services, concurrency=workers.size)
     if repeater is not None:

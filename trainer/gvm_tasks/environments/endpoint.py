@@ -1,163 +1,194 @@
-"""An OpenAI-compatible `/v1/chat/completions` on the loopback address. Each API key belongs to one running episode."""
+"""The server on the loopback address that gets all requests of an agent's clients, and gives each one destination.
+
+A request for a model that the job calls `external` is passed on to its service. Any other goes into the queue of its
+episode, where `answering` reads it. The endpoint knows the episode by the secret in the URL or, if that is the
+shared one, by the address from which the request comes. `routing` explains why there are both.
+"""
 
 import asyncio
-import json
+import itertools
+import re
 import secrets
 import socket
-import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network
 from typing import Any, NamedTuple, Self
 
+import httpx
 import uvicorn
-from fastapi import FastAPI, Request, Response
-from fastapi.responses import JSONResponse
-from pydantic import ValidationError
-from starlette.requests import ClientDisconnect
+from pydantic_core import from_json
+from starlette.applications import Starlette
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Route
 
 from gvm_api.spec.environment import EnvironmentSpec
-from gvm_tasks.environments.chat_request import MODEL, ChatRequest
-from gvm_tasks.environments.hosted import RESPONSE_ID
-from gvm_tasks.environments.recorder import Turn
+from gvm_tasks.environments import external
+from gvm_tasks.environments.refusal import Refusal
+
+POLICY = "policy"
+"""The policy's name, unless the agent has another one for it."""
+ENDED = Refusal("the episode has ended")
 
 _MAX_BYTES = 32 * 2**20
 _MAX_PENDING = 64
 """Limit on the waiting requests of one episode."""
-
-
-class Refusal(NamedTuple):
-    """Why a request gets no turn, with the code that OpenAI has for it."""
-
-    message: str
-    code: str = "invalid_request"
+_SOURCES = IPv4Network("127.128.0.0/9")
+"""The episodes' addresses. Linux treats all of 127.0.0.0/8 as this machine."""
+_VERSIONS = re.compile(r"^(v1/)+")
+"""Anthropic's client adds a second one if it is given the `base_url` for OpenAI's."""
 
 
 class PendingRequest(NamedTuple):
-    """A request, and where its answer goes."""
+    """A request, and where its reply goes."""
 
-    request: ChatRequest
-    answer: asyncio.Future[Turn | Refusal]
+    path: str
+    """What follows `/v1/`."""
+    body: dict[str, Any]
+    reply: asyncio.Future[Response]
+
+
+@dataclass(slots=True)
+class _Episode:
+    requests: asyncio.Queue[PendingRequest] = field(default_factory=lambda: asyncio.Queue(_MAX_PENDING))
+    replies: dict[int, asyncio.Future[Response]] = field(default_factory=dict)
+    """By the hash of a request's body."""
 
 
 class Endpoint:
-    """Passes each request to the episode whose key it has. Answers with a stream only after the turn is complete."""
+    """Passes each request to its episode, or to an external service."""
 
-    def __init__(self, url: str) -> None:
-        self.url = self.shared_url = url
-        self._episodes: dict[str, tuple[asyncio.Queue[PendingRequest], dict[int, PendingRequest]]] = {}
-        """By API key: the queue of waiting requests, and the accepted requests by the hash of their body."""
+    def __init__(self, origin: str, spec: EnvironmentSpec, client: httpx.AsyncClient) -> None:
+        self._origin = origin
+        self._models = spec.models
+        self._client = client
+        self._shared_secret = secrets.token_hex(16)
+        self.shared_url = f"{origin}/{self._shared_secret}"
+        self._by_secret: dict[str, _Episode] = {}
+        self._by_address: dict[str, _Episode] = {}
+        self._numbers = itertools.count()
 
     @classmethod
     @asynccontextmanager
-    async def serving(cls, _: EnvironmentSpec) -> AsyncIterator[Self]:
+    async def serving(cls, spec: EnvironmentSpec) -> AsyncIterator[Self]:
         """An endpoint on a free port, in this event loop."""
-        with socket.create_server(("127.0.0.1", 0), backlog=4096) as listener:
-            listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each answer's body waits 40 ms
-            endpoint = cls(f"http://127.0.0.1:{listener.getsockname()[1]}/v1")
-            app = FastAPI(openapi_url=None)
-            app.add_route("/v1/chat/completions", endpoint._complete, methods=["POST"])
-            app.add_route("/v1/models", _models)
-            app.add_exception_handler(404, _not_found)
-            config = uvicorn.Config(
-                app, log_config=None, log_level="error", lifespan="off", ws="none", timeout_graceful_shutdown=1
-            )
-            config.timeout_keep_alive = 600  # a connection that closes while it is reused would repeat a request
-            server = _Server(config)
-            running = asyncio.create_task(server.serve([listener]))
-            try:
-                yield endpoint
-            finally:
-                server.should_exit = True
-                await running
+        unlimited = httpx.Limits(max_connections=None)  # each episode would have had a client of its own
+        async with httpx.AsyncClient(timeout=spec.step_timeout_seconds, limits=unlimited) as client:
+            with socket.create_server(("127.0.0.1", 0), backlog=4096) as listener:
+                listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each reply's body waits 40 ms
+                endpoint = cls(f"http://127.0.0.1:{listener.getsockname()[1]}", spec, client)
+                route = Route("/{secret}/{path:path}", endpoint._receive, methods=["GET", "POST"])
+                async with _running(Starlette(routes=[route]), listener):
+                    yield endpoint
 
     @contextmanager
     def episode(self) -> Iterator[tuple[tuple[str, str], asyncio.Queue[PendingRequest]]]:
-        """A URL and a key that are valid in this block, and the requests that come with them."""
-        key = f"episode-{secrets.token_hex(16)}"
-        requests, _ = self._episodes[key] = asyncio.Queue(_MAX_PENDING), {}
+        """A URL and a source address that are valid in this block, and the requests that come with them."""
+        secret = secrets.token_hex(16)
+        address = str(_SOURCES[next(self._numbers) % (_SOURCES.num_addresses - 1)])  # the last is for broadcasts
+        episode = self._by_secret[secret] = self._by_address[address] = _Episode()
         try:
-            yield (self.url, key), requests
+            yield (f"{self._origin}/{secret}", address), episode.requests
         finally:
-            del self._episodes[key]
-            while not requests.empty():
-                requests.get_nowait().answer.set_result(Refusal("the episode has ended"))
+            del self._by_secret[secret], self._by_address[address]
+            while not episode.requests.empty():
+                episode.requests.get_nowait().reply.set_result(ENDED.response())
 
-    async def _complete(self, request: Request) -> Response:
-        body = bytearray()
-        try:
-            async for chunk in request.stream():
-                body += chunk
-                if len(body) > _MAX_BYTES:
-                    return _error(413, Refusal(f"the request has more than {_MAX_BYTES // 2**20} MiB"))
-        except ClientDisconnect:  # its process was killed
-            return _error(400, Refusal("the request is incomplete"))
-        episode = self._episodes.get(request.headers.get("authorization", "").removeprefix("Bearer "))
+    async def _receive(self, request: Request) -> Response:
+        raw = await _body_of(request)
+        if isinstance(raw, Refusal):
+            return raw.response()
+        secret = request.path_params["secret"]
+        if secret == self._shared_secret:
+            episode = self._by_address.get(request.client.host) if request.client else None
+        elif (episode := self._by_secret.get(secret)) is None:
+            return Refusal(
+                "no running episode has this URL; use the base_url of run()", "invalid_api_key", 401
+            ).response()
+        response = await self._route(request, raw, episode)
+        if episode is None:  # it comes from the import, and no episode may inherit that process's connection
+            response.headers["connection"] = "close"
+        return response
+
+    async def _route(self, request: Request, raw: bytes, episode: _Episode | None) -> Response:
+        path = _VERSIONS.sub("", request.path_params["path"])
+        if path == "models":
+            return self._list_models()
+        body = _as_object(raw)
+        if body is None:
+            fix = "for anything else, give the client its service's URL as base_url"
+            return Refusal(f"the request for /v1/{path} has no JSON object that names a model; {fix}").response()
+        model = str(body.get("model"))
+        if self._models.get(model) == "external":
+            return await external.forward(self._client, path, request.headers, raw)
         if episode is None:
-            return _error(401, Refusal("no running episode has this key; use the api_key of run()", "invalid_api_key"))
-        (requests, latest), name = episode, hash(bytes(body))
-        # A client that gave up waiting for a long turn gets that turn, so that none is trained on that nobody saw.
-        is_repeated = request.headers.get("x-stainless-retry-count", "0") != "0" and name in latest
-        try:
-            if not is_repeated:
-                pending = PendingRequest(
-                    ChatRequest.model_validate_json(body), asyncio.get_running_loop().create_future()
-                )
-                requests.put_nowait(pending)
-                latest[name] = pending
-        except ValidationError as error:
-            fault = error.errors(include_url=False)[-1]
-            place = ".".join(map(str, fault["loc"])) or "the body"
-            return _error(400, Refusal(f"{place}: {fault['msg']}, not {str(fault['input'])[:80]!r}"))
-        except asyncio.QueueFull:
-            return _error(429, Refusal(f"{_MAX_PENDING} requests of this episode are waiting", "rate_limit_exceeded"))
-        pending = latest[name]
-        answer = await asyncio.shield(pending.answer)
-        if isinstance(answer, Refusal):
-            latest.pop(name, None)
-            return _error(400, answer)
-        return _answer(pending.request, answer)
+            fix = f"ask the policy only while run() runs, or set environment.models: {{{model!r}: external}}"
+            return Refusal(f"the request for {model!r} comes from no episode; {fix}").response()
+        is_retry = request.headers.get("x-stainless-retry-count", "0") != "0"
+        return await _reply_of(episode, path, body, name=hash(raw), is_retry=is_retry)
+
+    def _list_models(self) -> Response:
+        names = dict.fromkeys([POLICY, *self._models])
+        models = [{"id": name, "object": "model", "created": 0, "owned_by": "gvm"} for name in names]
+        return JSONResponse({"object": "list", "data": models})
+
+
+async def _reply_of(episode: _Episode, path: str, body: dict[str, Any], *, name: int, is_retry: bool) -> Response:
+    """A client that gave up waiting for a long turn gets that turn, so that none is trained on that nobody saw."""
+    if not (is_retry and name in episode.replies):
+        if episode.requests.full():
+            return Refusal(
+                f"{_MAX_PENDING} requests of this episode are waiting", "rate_limit_exceeded", 429
+            ).response()
+        episode.replies[name] = asyncio.get_running_loop().create_future()
+        episode.requests.put_nowait(PendingRequest(path, body, episode.replies[name]))
+    return await asyncio.shield(episode.replies[name])
+
+
+async def _body_of(request: Request) -> bytes | Refusal:
+    body = bytearray()
+    try:
+        async for chunk in request.stream():
+            body += chunk
+            if len(body) > _MAX_BYTES:
+                return Refusal(f"the request has more than {_MAX_BYTES // 2**20} MiB", status=413)
+    except ClientDisconnect:  # its process was killed
+        return Refusal("the request is incomplete")
+    return bytes(body)
+
+
+def _as_object(raw: bytes) -> dict[str, Any] | None:
+    try:
+        body = from_json(raw)
+    except ValueError:
+        return None
+    return body if isinstance(body, dict) else None
+
+
+@asynccontextmanager
+async def _running(app: Starlette, listener: socket.socket) -> AsyncIterator[None]:
+    config = uvicorn.Config(
+        app,
+        log_config=None,
+        log_level="error",
+        lifespan="off",
+        ws="none",
+        proxy_headers=False,  # a header must not be able to name the source address
+        timeout_graceful_shutdown=1,
+        timeout_keep_alive=600,  # a connection that closes while it is reused would repeat a request
+    )
+    server = _Server(config)
+    running = asyncio.create_task(server.serve([listener]))
+    try:
+        yield
+    finally:
+        server.should_exit = True
+        await running
 
 
 class _Server(uvicorn.Server):
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
         yield  # the learner handles signals
-
-
-def _answer(request: ChatRequest, turn: Turn) -> Response:
-    calls = list(map(_with_encoded_arguments, turn.message.get("tool_calls", ())))
-    message = turn.message | ({"tool_calls": calls} if calls else {})
-    reason = "length" if turn.is_cut_off else "tool_calls" if calls else "stop"
-    head = {"id": f"{RESPONSE_ID}{secrets.token_hex(12)}", "created": int(time.time()), "model": MODEL}
-    read, written = turn.num_read, turn.num_written
-    usage = {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
-    if not request.stream:
-        choice = {"index": 0, "message": message, "finish_reason": reason}
-        return JSONResponse(head | {"object": "chat.completion", "choices": [choice], "usage": usage})
-    delta = message | ({"tool_calls": [{"index": at, **call} for at, call in enumerate(calls)]} if calls else {})
-    chunks: list[dict[str, Any]] = [
-        {"choices": [{"index": 0, "delta": delta, "finish_reason": None}]},
-        {"choices": [{"index": 0, "delta": {}, "finish_reason": reason}]},
-    ]
-    if (request.stream_options or {}).get("include_usage"):
-        chunks.append({"choices": [], "usage": usage})
-    events = [*(json.dumps(head | {"object": "chat.completion.chunk"} | chunk) for chunk in chunks), "[DONE]"]
-    return Response("".join(f"data: {event}\n\n" for event in events), media_type="text/event-stream")
-
-
-def _with_encoded_arguments(call: dict[str, Any]) -> dict[str, Any]:
-    arguments = json.dumps(call["function"]["arguments"], ensure_ascii=False)  # as vLLM writes them
-    return call | {"function": call["function"] | {"arguments": arguments}}
-
-
-def _error(status: int, refusal: Refusal) -> Response:
-    error = {"message": refusal.message, "type": "invalid_request_error", "param": None, "code": refusal.code}
-    return JSONResponse({"error": error}, status)
-
-
-async def _models(_: Request) -> Response:
-    return JSONResponse({"object": "list", "data": [{"id": MODEL, "object": "model", "created": 0, "owned_by": "gvm"}]})
-
-
-async def _not_found(request: Request, _: Exception) -> Response:
-    return _error(404, Refusal(f"{request.url.path} is not served; use /v1/chat/completions"))

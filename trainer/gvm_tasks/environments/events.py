@@ -6,7 +6,9 @@ from typing import Literal
 
 from gvm_tasks.workers.text import line
 
-Event = Literal["result_cut", "result_masked", "call_unread", "argument_converted", "episode_spoiled"]
+Event = Literal[
+    "result_cut", "result_masked", "call_unread", "argument_converted", "episode_spoiled", "history_rewritten"
+]
 
 _MAX_WARNINGS = 64
 """Limit on the ignored fields that one run warns of, because an agent can send any number of names."""

@@ -1,79 +1,44 @@
 """Records an episode: draws the policy's turns, and keeps every token as the policy read or wrote it.
 
-If a conversation continues an earlier one, its new messages are appended to that one's tokens. Otherwise it begins a
-new part of the episode. All parts together are one rollout.
+Each request has a whole conversation. The recorder finds the one in `conversations` that it continues, if any. It gets
+the prompt from `reading`, draws the turn, has `turn_parser` make a message of it, and adds the tokens to the episode's
+`parts`. All parts together are one rollout.
 """
 
 import hashlib
-import json
-from bisect import bisect_left
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
-
-import numpy as np
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
 
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.datatypes.frame import NO_FRAME, Frame
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import Conversation, EpisodeRecord, Rollout
+from gvm_tasks.datatypes.samples import EpisodeRecord, Rollout
+from gvm_tasks.environments import parts
 from gvm_tasks.environments.base import Generate
-from gvm_tasks.environments.chat_format import ChatFormat, Message, RenderedText, Tools, UnrenderableError
+from gvm_tasks.environments.chat_format import ChatFormat, Tools, UnrenderableError
+from gvm_tasks.environments.conversations import Exchange, rewriting
 from gvm_tasks.environments.events import Events
 from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
-from gvm_tasks.environments.tool_calls import converted_arguments, fits_a_tool, looks_like_call
+from gvm_tasks.environments.reading import Reader, Reading, num_up_to_last_turn
 from gvm_tasks.environments.tool_results import ResultFilter
+from gvm_tasks.environments.turn_parser import TurnParser
+from gvm_tasks.environments.turns import Message, Turn, TurnRequest
 from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.workers.credentials import safe_to_record
 from gvm_tasks.workers.text import CallError
 
-
-class Turn(NamedTuple):
-    """A message of the policy, and how many tokens it read and wrote for it."""
-
-    message: Message
-    is_cut_off: bool
-    num_read: int
-    num_written: int
-
-
-@dataclass(slots=True)
-class _Part:
-    """A conversation that only grew. The three lists have one entry per token."""
-
-    tools: Tools
-    variables: Mapping[str, Any]
-    messages: list[Message] = field(default_factory=list)
-    token_ids: list[int] = field(default_factory=list)
-    logprobs: list[float] = field(default_factory=list)
-    loss_mask: list[bool] = field(default_factory=list)
-
-    def is_continued_by(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> bool:
-        """Whether a request only adds messages to this conversation."""
-        if len(messages) <= len(self.messages) or list(tools) != list(self.tools) or variables != self.variables:
-            return False
-        return all(
-            a is b or _comparison_key(a) == _comparison_key(b) for a, b in zip(self.messages, messages, strict=False)
-        )
-
-    def append(self, context: Sequence[int], completion: Completion) -> None:
-        """Add what the policy read, and what it then wrote."""
-        self.token_ids += [*context, *completion.token_ids.tolist()]
-        self.logprobs += [0.0] * len(context) + completion.logprobs.tolist()
-        self.loss_mask += [False] * len(context) + [True] * len(completion.token_ids)
-
-
-def _comparison_key(message: Message) -> Any:
-    """What must be equal for two messages to be the same. Clients drop reasoning, and white space at the ends."""
-    return message["role"], message["content"].strip(), [call["function"] for call in message.get("tool_calls", ())]
+MAX_UNTRAINED_TURNS = 256
 
 
 class Recorder:
     """One episode. Its turns are drawn one after the other.
 
-    Its tokens, in all parts together, are limited to those of the opening messages (at most `maxPromptTokens`) and
-    `generate.max_tokens` more.
+    `generate.max_tokens` limits what the policy writes, together with the messages that are added to its conversations.
+    The opening of a conversation does not count, and so neither does a rewritten history. But each conversation must
+    fit into `maxPromptTokens` and that limit together, as it must on the servers.
     """
 
     result: Ending | CallError | UnrenderableError
@@ -90,31 +55,44 @@ class Recorder:
         penalises_failures: bool = False,
     ) -> None:
         assert spec.environment is not None
-        self.prompt, self.seed = prompt, seed
-        self.chat, self._generate, self._filter = chat, generate, ResultFilter(spec, chat, prompt)
-        self._max_result_characters = spec.environment.max_tool_result_tokens * MAX_CHARACTERS_PER_TOKEN
-        self._max_turns, self._max_prompt_tokens = spec.environment.max_turns, spec.dataset.max_prompt_tokens
-        self._parts: list[_Part] = []
+        self.prompt = prompt
+        self.seed = seed
+        self.chat = chat
+        self._generate = generate
+        self.events = Events()
+        self._filter = ResultFilter(spec, chat, prompt)
+        self._reader = Reader(spec.environment, chat, prompt, self._filter, self.events)
+        self._parser = TurnParser(chat, self.events)
+        self._penalises_failures = penalises_failures
+
+        self._max_turns = spec.environment.max_turns
+        self._max_length = spec.dataset.max_prompt_tokens + generate.max_tokens
         self._tokens_left = generate.max_tokens
-        self._last: tuple[RenderedText, Completion, bool] | None = None
+
+        self._exchanges: list[Exchange] = []
+        """The last one of each conversation."""
+        self._parts: list[parts.Part] = []
+        self._last: tuple[Reading, Completion, bool] | None = None
         """What the last turn followed, that turn, and whether its last token is part of its text."""
+        self._untrained: list[Turn] = []
+        self._num_draws = 0
+        self._num_calls = 0
+        self._num_tool_tokens = 0
+        self._has_hit_own_limit = False
+        """Whether the last turn was cut off by the `max_tokens` of its request, although the episode had room."""
+
         self.transcript = ""
         """The text of all turns, and of what lies between them, without special tokens."""
-        self._num_calls = self._num_tool_tokens = 0
         self.messages: list[Message] = []
         """All that followed the opening messages."""
         self.num_turns = 0
         self.has_hit_limit = False
         """Whether a turn was refused. The episode then counts as cut off."""
-        self._has_hit_own_limit = False
-        """Whether the last turn was cut off by the `max_tokens` of its request, although the episode had room."""
         self.last_mistake = ""
         """What was wrong with the last turn, as in "the policy …"."""
         self.last_text = ""
-        self.events = Events()
         self.tool_seconds = 0.0
         self.tool_errors: list[str] = []
-        self._penalises_failures = penalises_failures
         self.calls: dict[str, CallError | None] = {}
         """By the name of a tool or agent: its first failure that an outage may have caused, or None if it worked."""
 
@@ -130,67 +108,58 @@ class Recorder:
         else:
             self.note_call(name, error)
 
-    async def turn(
-        self,
-        messages: Sequence[Message],
-        tools: Tools,
-        *,
-        max_tokens: int | None = None,
-        stop: Sequence[str] = (),
-        keeps_stop: bool = False,
-        max_calls: int | None = None,
-        variables: Mapping[str, Any] | None = None,
-    ) -> Turn | None:
-        """The policy's answer to a whole conversation. None if the episode has reached one of its limits.
+    async def turn(self, messages: Sequence[Message], tools: Tools, **options: Any) -> Turn | None:
+        """`turns` for a single one. A last message of the assistant is its beginning."""
+        continues_last = messages[-1]["role"] == "assistant"
+        request = TurnRequest(messages=list(messages), tools=tools, continues_last=continues_last, **options)
+        return next(iter(await self.turns(request)), None)
 
-        Args:
-            max_tokens: limit of this turn.
-            stop: the turn ends before the first of these texts.
-            keeps_stop: it ends after that text instead.
-            max_calls: further calls of tools are dropped. 0 leaves all in the text.
-            variables: for the chat template, in addition to the row's.
+    async def turns(self, request: TurnRequest) -> list[Turn]:
+        """The policy's answers to a request. Empty if the episode has reached one of its limits.
+
+        Several choices count as one turn, with the tokens of the longest. The first is the one that a reward reads.
 
         Raises:
             UnrenderableError: the chat template rejects the messages, or the opening ones leave no room for a turn.
+            ConstraintError: the servers cannot follow the request's constraint.
         """
-        self.has_hit_limit |= self.num_turns >= self._max_turns or self._tokens_left < 1
-        if self.has_hit_limit:
-            return None
-        size = self._num_characters(messages, tools, variables, stop)
-        if size > (limit := MAX_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens)):
-            # Encoding them would hold up all other episodes.
-            self._exceed_limit(f"{size} characters with the descriptions of the tools (at most {limit} are tokenised)")
-            return None
-        part, context, new = self._context(messages, tools, {**self.prompt.variables, **(variables or {})})
-        free = 0 if self._parts else min(len(context.token_ids), self._max_prompt_tokens)
-        budget = self._tokens_left + free - len(context.token_ids)
-        if budget < 1:
-            self._exceed_limit(f"{len(context.token_ids)} tokens with the descriptions of the tools")
-            return None
-        read = (*part.token_ids, *context.token_ids)
-        drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(budget, max_tokens or budget))
-        completion = self._truncated_at(stop, drawn)
-        ends_in_text = completion is not drawn or drawn.finish_reason != "stop"
-        message = self._message(completion, context, () if max_calls == 0 else tools, max_calls)
-        for stop_text in stop:
-            head, matched_stop, _ = message["content"].partition(stop_text)
-            message["content"] = head + matched_stop if keeps_stop else head
+        if request.is_trained:
+            self.has_hit_limit |= self.num_turns >= self._max_turns or self._tokens_left < 1
+            if self.has_hit_limit:
+                return []
+        elif len(self._untrained) >= MAX_UNTRAINED_TURNS:
+            raise UnrenderableError("", f"the episode has had {MAX_UNTRAINED_TURNS} untrained turns", "ask for fewer")
 
-        if self._parts:
-            self.messages += new
-            self._num_tool_tokens += len(context.token_ids) if part.messages else 0
-            self.transcript += self.chat.decode(context.token_ids, is_plain=True) if part.messages else "\n"
-        if not part.messages:
-            self._parts.append(part)
-        part.append(context.token_ids, completion)
-        part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
-        self.messages.append(message)
-        self.last_text = self.chat.decode(completion.token_ids.tolist(), is_plain=True)
-        self.transcript += self.last_text
-        self._tokens_left, self._last = budget - len(completion.token_ids), (context, completion, ends_in_text)
-        self._has_hit_own_limit = completion.finish_reason != "stop" and (max_tokens or budget) < budget
-        self.num_turns += 1
-        return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
+        previous = next((each for each in reversed(self._exchanges) if each.is_continued_by(request)), None)
+        size = self._reader.num_characters(request, previous)
+        limit = MAX_CHARACTERS_PER_TOKEN * self._max_length
+        if size > limit:  # tokenising them would hold up all other episodes
+            with_tools = f"{size} characters with the descriptions of the tools"
+            self._exceed_limit(request, f"{with_tools} (at most {limit} are tokenised)")
+            return []
+        reading = self._reader.read(request, previous, is_first=not self._parts)
+
+        tokens_left = self._tokens_left - reading.num_added if request.is_trained else self._generate.max_tokens
+        budget = min(tokens_left, self._max_length - len(reading.token_ids))
+        if budget < 1:
+            self._exceed_limit(request, f"{len(reading.token_ids)} tokens with the descriptions of the tools")
+            return []
+        max_tokens = min(budget, request.max_tokens or budget)
+        drawn = [await self._draw(request, reading, max_tokens) for _ in range(request.num_choices)]
+
+        completions = [self._parser.stopped(completion, request.stop) for completion in drawn]
+        turns = [self._parser.parse(completion, request, reading) for completion in completions]
+        if request.is_trained:
+            self._record_request(request, reading)
+            self._record_turn(request, turns[0], completions[0])
+            is_cut_off = completions[0].finish_reason != "stop"
+            self._last = reading, completions[0], is_cut_off or completions[0] is not drawn[0]
+            self._has_hit_own_limit = is_cut_off and max_tokens < budget
+            self._tokens_left = tokens_left - max(turn.num_written for turn in turns)
+        else:
+            self._untrained += turns
+        self._keep(request, reading, turns, completions)
+        return turns
 
     def add_unread(self, results: Sequence[Message]) -> None:
         """Record the results of the last turn's calls. The policy never reads them, so they have no tokens."""
@@ -198,25 +167,16 @@ class Recorder:
 
     def rollout(self, text: ResponseText) -> Rollout:
         """The episode so far, not yet judged. Its text is that of the last turn, so no reward reads a tool's result."""
-        token_ids = [token_id for part in self._parts for token_id in part.token_ids]
-        prompt_length = len(self.prompt.token_ids)
-        has_prompt = bool(self._parts) and tuple(token_ids[:prompt_length]) == self.prompt.token_ids
-        skipped = prompt_length if has_prompt and not any(self._parts[0].loss_mask[:prompt_length]) else 0
-        starts = np.cumsum([0, *(len(part.token_ids) for part in self._parts)])[:-1] - skipped
         last_text, frame, is_cut_off, version = "", NO_FRAME, True, 0
         if self._last is not None:
-            context, last, ends_in_text = self._last
-            is_cut_off, version = last.finish_reason != "stop", last.policy_version
-            before = replace(self.prompt, text=context.text, token_ids=tuple(context.token_ids))
+            reading, last, ends_in_text = self._last
+            is_cut_off = last.finish_reason != "stop"
+            version = last.policy_version
+            before = replace(self.prompt, text=reading.ending, token_ids=reading.token_ids)
             last_text, frame = text.read(before, last.token_ids, is_cut_off=ends_in_text)
         return Rollout(
             prompt_id=self.prompt.id,
-            token_ids=np.array(token_ids[skipped:], np.int32),
-            logprobs=np.array([logprob for part in self._parts for logprob in part.logprobs][skipped:], np.float32),
-            loss_mask=np.array(
-                [is_trained for part in self._parts for is_trained in part.loss_mask][skipped:], np.bool_
-            ),
-            starts=tuple(starts[starts >= 0].tolist()),
+            **parts.join(self._parts, tuple(self.prompt.token_ids))._asdict(),
             text=last_text,
             frame=Frame(frame.opened, frame.stop),  # functions for TRL get the episode's messages
             finish_reason="length" if is_cut_off or self.has_hit_limit else "stop",
@@ -228,12 +188,11 @@ class Recorder:
                 num_tool_errors=len(self.tool_errors),
                 tool_error=next(iter(self.tool_errors), ""),
                 num_tool_tokens=self._num_tool_tokens,
+                num_untrained_read=sum(turn.num_read for turn in self._untrained),
+                num_untrained_written=sum(turn.num_written for turn in self._untrained),
                 tool_seconds=self.tool_seconds,
                 events=dict(self.events.counts) | self._other_limit(),
-                conversations=[
-                    Conversation(tools=list(part.tools), messages=part.messages, is_trained=True)
-                    for part in self._parts
-                ],
+                conversations=[exchange.record() for exchange in self._exchanges],
             ),
         )
 
@@ -243,77 +202,74 @@ class Recorder:
             return {"request_limit": 1}
         return {"turn_limit": 1} if self.has_hit_limit and self.num_turns >= self._max_turns else {}
 
-    def _exceed_limit(self, size: str) -> None:
-        if not self._parts:
-            raise UnrenderableError(
-                "",
-                f"the opening messages have {size}, which leaves no room for a response",
-                "raise dataset.maxPromptTokens",
-            )
+    def _exceed_limit(self, request: TurnRequest, size: str) -> None:
+        if not (request.is_trained and self._parts):
+            messages = "the opening messages" if request.is_trained else "the messages of an untrained turn"
+            reason = f"{messages} have {size}, which leaves no room for a response"
+            raise UnrenderableError("", reason, "raise dataset.maxPromptTokens")
         self.has_hit_limit = True
 
-    def _num_characters(self, messages: Sequence[Message], *others: Any) -> int:
-        """All text that would be tokenised. A tool's result counts as far as it may be kept."""
-        results = [min(len(m["content"]), self._max_result_characters) for m in messages if m["role"] == "tool"]
-        rest = [message | {"content": ""} if message["role"] == "tool" else message for message in messages]
-        return sum(results) + len(json.dumps([rest, others], ensure_ascii=False, default=str))
+    async def _draw(self, request: TurnRequest, reading: Reading, max_tokens: int) -> Completion:
+        seed = _turn_seed(self.seed, self._num_draws)
+        completion = await self._generate(reading.token_ids, seed, max_tokens, request.constraint)
+        self._num_draws += 1
+        return completion
 
-    def _context(
-        self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]
-    ) -> tuple[_Part, RenderedText, list[Message]]:
-        """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""
-        continued = [part for part in self._parts if part.is_continued_by(messages, tools, variables)]
-        part = max(reversed(continued), key=lambda candidate: len(candidate.messages), default=None)
-        last_turn = max((at for at, message in enumerate(messages) if message["role"] == "assistant"), default=-1)
-        num_known = len(part.messages) if part else last_turn + 1 if self._parts else 0
-        new = [self._filter.apply(message, self.events) for message in messages[num_known:]]
-        if part and (context := self.chat.continuation(part.messages[-1], part.token_ids[-1], new, variables)):
-            return part, context, new
-        whole = [*(self._filter.apply(message, Events()) for message in messages[:num_known]), *new]  # counted before
-        return _Part(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
-
-    def _truncated_at(self, stop: Sequence[str], drawn: Completion) -> Completion:
-        """The tokens up to the one that completes a stop text, as if the server had stopped there."""
-        ids = drawn.token_ids.tolist()
-
-        def has_stopped(length: int) -> bool:
-            text = self.chat.decode(ids[:length])
-            return any(stop_text in text for stop_text in stop)
-
-        if not stop or not has_stopped(len(ids)):
-            return drawn
-        end = bisect_left(range(len(ids)), True, key=has_stopped)
-        return replace(drawn, token_ids=drawn.token_ids[:end], logprobs=drawn.logprobs[:end], finish_reason="stop")
-
-    def _message(self, completion: Completion, context: RenderedText, tools: Tools, max_calls: int | None) -> Message:
-        message = self.chat.read(completion.token_ids.tolist(), after=context.text, tools=tools)
-        calls, self.last_mistake = message.pop("tool_calls", [])[:max_calls], ""
-        if completion.finish_reason != "stop":  # the parser would complete a call that was cut
-            self.last_mistake = "was cut off"
-        elif calls:
-            message["tool_calls"] = calls
-            text = self.chat.decode(completion.token_ids.tolist())
-            for name in converted_arguments([call["function"] for call in calls], text):
-                self.events.add(
-                    "argument_converted",
-                    f"the policy wrote the argument {name} in quotes, and the tool gets it as its declared type; vLLM "
-                    "does not convert it, so do that too where you serve the model",
-                )
-            if not all(fits_a_tool(call["function"], tools) for call in calls):
-                self.last_mistake = "made a call that fits no tool"
-        elif tools and looks_like_call(message["content"], tools):
-            self.last_mistake = "made a call that cannot be read"
+    def _record_request(self, request: TurnRequest, reading: Reading) -> None:
+        """Add what is new in a request to the episode's messages and transcript."""
+        if not self._parts:
+            return
+        if reading.previous is None and (difference := rewriting(request, self._exchanges)):
             self.events.add(
-                "call_unread",
-                "a turn looks like a call of a tool, but cannot be read and counts as text; if it is well-formed, set "
-                f"model.responseTemplate: {message['content'][-150:]!r}",
+                "history_rewritten",
+                "the agent has rewritten its history, so training reads that history once more: "
+                + safe_to_record(difference),
             )
-        for call in message.get("tool_calls", ()):
-            self._num_calls += 1
-            call["id"] = f"call{self._num_calls:05d}"  # Mistral's templates want nine letters and digits
-        return message
+        new = reading.shown[num_up_to_last_turn(reading.shown) :]
+        self.messages += map(self._with_tool_name, new)
+        self._num_tool_tokens += reading.num_added
+        if reading.previous is None:
+            self.transcript += "\n"
+        elif reading.previous.part.is_continued_by(reading.token_ids):
+            added = reading.token_ids[len(reading.previous.part.token_ids) :]
+            self.transcript += self.chat.decode(added, is_plain=True)
+        else:
+            self.transcript += "".join(f"\n{message['content']}" for message in new) + "\n"
+
+    def _with_tool_name(self, message: Message) -> Message:
+        """Agents name a result's call, but rewards for TRL look for its tool."""
+        if message["role"] != "tool" or "name" in message:
+            return message
+        return message | {"name": self._parser.tool_names.get(message.get("tool_call_id", ""), "")}
+
+    def _record_turn(self, request: TurnRequest, turn: Turn, completion: Completion) -> None:
+        self.messages.append(turn.message)
+        self.last_text = self.chat.decode(completion.token_ids.tolist(), is_plain=True)
+        self.transcript += self.last_text
+        self.num_turns += 1
+        self._num_calls += len(turn.calls)
+        self.last_mistake = self._parser.mistake_in(turn, completion, request)
+
+    def _keep(self, request: TurnRequest, reading: Reading, turns: list[Turn], completions: list[Completion]) -> None:
+        """Add the turns to parts and conversations. Only the first choice can continue the earlier ones."""
+        previous = reading.previous
+        prompt = None if request.continues_last else reading.prompt
+        for turn, completion in zip(turns, completions, strict=True):
+            if previous is not None and previous.part.is_continued_by(reading.token_ids):
+                part = previous.part
+            else:
+                part = parts.Part()
+                self._parts += [part] if request.is_trained else []
+            part.add(reading.token_ids, completion)
+
+            exchange = Exchange(request=request, shown=reading.shown, prompt=prompt, turn=turn, part=part)
+            if previous is None:
+                self._exchanges.append(exchange)
+            else:
+                self._exchanges[self._exchanges.index(previous)] = exchange
+            previous = None
 
 
-def _turn_seed(seed: int, turn: int) -> int:
+def _turn_seed(seed: int, draw: int) -> int:
     """The seed of a turn. The first uses the episode's seed, and later ones get seeds that no other episode has."""
-    return int.from_bytes(hashlib.blake2b(f"{seed} {turn}".encode(), digest_size=7).digest()) if turn else seed
+    return int.from_bytes(hashlib.blake2b(f"{seed} {draw}".encode(), digest_size=7).digest()) if draw else seed

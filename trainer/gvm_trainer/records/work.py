@@ -24,6 +24,9 @@ def sampling_work(groups: Sequence[Group], sharing: Sharing | None, *, tokens_pr
         prompts = (len(g.prompt.token_ids) * len({r.stage for r in g.rollouts if 0 not in r.starts}) for g in groups)
         prefilled = sum(prompts) + sum(len(r.token_ids) for r in rollouts) - generated
     reread = sum(r.num_reread for r in rollouts)
+    episodes = [r.episode for r in rollouts if r.episode is not None]
+    prefilled += sum(episode.num_untrained_read for episode in episodes)
+    generated += sum(episode.num_untrained_written for episode in episodes)
     return Work(predicted=tokens_predicted, prefilled=prefilled + reread, generated=generated)
 
 

@@ -91,13 +91,14 @@ TURNS = {
 @cache
 def chat_of(template: str) -> tuple[ChatFormat, Any]:
     tokenizer = tokenizer_with(template, SERVED[template][0])
-    return ChatFormat(spec_with({"agent": "own:Agent"}), tokenizer), tokenizer
+    return ChatFormat(spec_with({"class": "own:Tools"}), tokenizer), tokenizer
 
 
 def read(template: str, turn: str, end: str = "", messages: Any = GO) -> dict[str, Any]:
     chat, tokenizer = chat_of(template)
     token_ids = tokenizer.encode(turn + (end or tokenizer.eos_token))
-    return chat.read(token_ids, after=chat.opening(messages, TOOLS, {}).text, tools=TOOLS)
+    prompt = chat.text_of(messages, TOOLS, {}, continues_last=messages[-1]["role"] == "assistant")
+    return chat.read(token_ids, after=prompt, tools=TOOLS)
 
 
 def calls_in(message: dict[str, Any]) -> list[tuple[str, Any]]:
@@ -148,6 +149,13 @@ def test_a_quoted_argument_gets_its_declared_type_and_is_counted(template, write
     (function,) = (each["function"] for each in read(template, write(key, written))["tool_calls"])
     assert repr(function["arguments"]) == repr({key: passed})
     assert converted_arguments([function], write(key, written)) == [key] * (written != passed)
+
+
+def test_an_agent_gets_a_quoted_argument_as_vllm_would_give_it() -> None:
+    tokenizer = tokenizer_with()
+    chat = ChatFormat(spec_with({"agent": "own:Agent"}), tokenizer)
+    token_ids = tokenizer.encode(hermes("count", "3") + tokenizer.eos_token)
+    assert calls_in(chat.read(token_ids, after=chat.text_of(GO, TOOLS, {}), tools=TOOLS)) == [("f", {"count": "3"})]
 
 
 def test_tags_of_thoughts_stay_in_an_argument_although_vllm_removes_them() -> None:

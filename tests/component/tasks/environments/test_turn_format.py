@@ -27,7 +27,7 @@ def edited(name):
 def read(tokenizer, turn):
     chat = ChatFormat(AGENT, tokenizer)
     token_ids = tokenizer.encode(turn + tokenizer.eos_token)
-    return chat.read(token_ids, after=chat.opening(GO, TOOLS, {}).text, tools=TOOLS)
+    return chat.read(token_ids, after=chat.text_of(GO, TOOLS, {}), tools=TOOLS)
 
 
 @pytest.mark.parametrize(

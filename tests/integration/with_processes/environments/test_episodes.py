@@ -29,7 +29,7 @@ from gvm_tasks.rewards.snapshot import Restored
 from gvm_tasks.rewards.verifier import Verdict
 from gvm_trainer.rollouts.servers import RolloutError
 
-COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "This is half.\n" + call("add", step=3), "It is 7."]
+COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "Half done.\n" + call("add", step=3), "It is 7."]
 TOOLS = [get_json_schema(tool) for tool in (shout, Counter().add, Counter().python)]
 LIMITS = {"maxTurns": 4, "stepTimeoutSeconds": 300, "workerMemoryGib": 0.25, "concurrency": 8}
 REWARD = {
@@ -318,12 +318,12 @@ def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
 @pytest.mark.parametrize(
     ("row", "words"),
     [
-        ({"options": {"n": 2}}, "n: Input should be 1"),
-        ({"options": {"tool_choice": "required"}}, "tool_choice: Input should be 'auto' or 'none'"),
-        ({"options": {"response_format": {"type": "json_object"}}}, "response_format.type"),
+        ({"options": {"n": 0}}, "n: Input should be greater"),
+        ({"options": {"tool_choice": "required"}}, "the request has no tools"),
+        ({"options": {"response_format": {"type": "yaml"}}}, "use text, json_object or json_schema"),
         ({"options": {"messages": []}}, "messages: List should have at least 1 item"),
         ({"options": {"messages": [{"role": "user", "content": [{"type": "image_url"}]}]}}, "messages.0.content"),
-        ({"does": "use_responses"}, "/v1/responses is not served; use /v1/chat/completions"),
+        ({"does": "use_completions"}, "/v1/completions is not served for 'x'; use one of /v1/chat/completions"),
     ],
 )
 def test_a_request_that_cannot_be_served_says_why(agent: Player, row: dict[str, Any], words: str) -> None:
@@ -380,10 +380,11 @@ def test_json_that_the_policy_did_not_write_is_the_agents_fault(agent: Player, t
     assert "raised JSONDecodeError" in agent.play("7", does="inspect", code=f"json.loads({text!r})").message
 
 
-def test_api_key_expires_with_its_episode(agent: Player, tmp_path: Path) -> None:
-    key = tmp_path / "key"
-    assert agent.play(does="evaluate", code=f"__import__('pathlib').Path({str(key)!r}).write_text(api.api_key)").reward
-    assert "AuthenticationError" in agent.play(does="use_an_old_key", key=key.read_text()).message
+def test_a_url_expires_with_its_episode(agent: Player, tmp_path: Path) -> None:
+    url = tmp_path / "url"
+    code = f"__import__('pathlib').Path({str(url)!r}).write_text(str(api.base_url))"
+    assert agent.play(does="evaluate", code=code).reward
+    assert "AuthenticationError" in agent.play(does="use_an_old_url", url=url.read_text()).message
 
 
 @pytest.fixture(scope="module")

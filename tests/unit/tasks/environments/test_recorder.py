@@ -9,17 +9,19 @@ from scripted_episodes import END, Scripted, call, prompt_of, spec_with, tokeniz
 from gvm_tasks.datatypes.samples import Rollout, TrainingSample
 from gvm_tasks.environments.chat_format import ChatFormat, UnrenderableError
 from gvm_tasks.environments.recorder import Recorder
+from gvm_tasks.environments.turns import TurnRequest
 from gvm_tasks.rewards.response_text import ResponseText
 
 PARAMETERS = {"type": "object", "properties": {"step": {"type": "integer", "description": "How much."}}}
 TOOLS = [{"type": "function", "function": {"name": "add", "description": "Add.", "parameters": PARAMETERS}}]
 GO = {"role": "user", "content": "Go."}
+LOOP = {"class": "own:Tools"}
 
 
 class Episode:
     def __init__(self, *turns: str, tokenizer: Any = None, max_tokens: int = 2000, **environment: Any) -> None:
         self.tokenizer = tokenizer or tokenizer_with()
-        self.spec = spec_with({"agent": "own:Agent"} | environment)
+        self.spec = spec_with(environment if "class" in environment else {"agent": "own:Agent"} | environment)
         self.policy = Scripted(self.tokenizer, turns, max_tokens)
         chat = ChatFormat(self.spec, self.tokenizer)
         self.recorder = Recorder(self.spec, chat, prompt_of(self.tokenizer), self.policy, seed=5)
@@ -81,8 +83,8 @@ def test_appending_gives_what_the_exported_template_renders(template: str, speci
     assert episode.tokenizer.response_template is not None
 
 
-def test_sampled_tokens_stay_as_they_were_although_their_text_has_other_ones() -> None:
-    episode = Episode(f"This is it.\n{call('add', step=7)}", "It is 7.")
+def test_in_a_tool_loop_sampled_tokens_stay_as_they_were_although_their_text_has_other_ones() -> None:
+    episode = Episode(f"This is it.\n{call('add', step=7)}", "It is 7.", **LOOP)
     episode.turn(GO, episode.turn(GO), result("7"))
     first, second = episode.policy.drawn
     assert first.token_ids.tolist() != episode.tokenizer.encode(episode.tokenizer.decode(first.token_ids))
@@ -190,7 +192,7 @@ def test_a_turn_that_the_agent_cut_is_ended_by_the_template_and_calls_nothing() 
 
 
 def test_a_turn_that_stopped_on_another_special_token_is_ended_by_the_template() -> None:
-    episode = Episode("One.", tokenizer=tokenizer_with(special=("<|im_start|>", END, "<|endoftext|>")))
+    episode = Episode("One.", tokenizer=tokenizer_with(special=("<|im_start|>", END, "<|endoftext|>")), **LOOP)
     episode.turn(GO, episode.turn(GO, tools=()), GO, tools=())
     assert f"One.<|endoftext|>{END}\n<|im_start|>user" in episode.policy.read()
     assert episode.rollout().text == "One."
@@ -205,12 +207,13 @@ def test_a_turn_ends_with_the_token_that_completes_a_stop_text() -> None:
 
 @pytest.mark.parametrize("max_tokens", [1, 5, 6, 30, 31, 32, 33, 60, 200])
 @pytest.mark.parametrize("is_rewritten", [False, True])
-def test_all_parts_together_stay_within_the_limit(max_tokens: int, is_rewritten: bool) -> None:
+def test_what_is_written_and_added_stays_within_the_limit(max_tokens: int, is_rewritten: bool) -> None:
     episode, messages = Episode("More.", max_tokens=max_tokens, maxTurns=100), [GO]
     while turn := episode.turn(*messages, tools=()):
         messages = [GO] if is_rewritten else [*messages, turn, GO]
     rollout = episode.rollout()
-    assert len(rollout.token_ids) <= max_tokens
+    assert rollout.num_generated + rollout.episode.num_tool_tokens <= max_tokens
+    assert rollout.num_generated == max_tokens if is_rewritten else len(rollout.token_ids) <= max_tokens
     assert rollout.loss_mask[-1]
     assert rollout.finish_reason == "length"
 
@@ -234,6 +237,108 @@ def test_opening_messages_without_room_for_a_response_name_the_limit(length: int
 def test_a_large_request_is_refused_by_its_characters(messages: Any, options: Any) -> None:
     with pytest.raises(UnrenderableError, match=r"characters .*at most 390144 are tokenised"):
         Episode("Done.").turn(*messages, **options)
+
+
+THOUGHT = "<think>\nAdd 3.\n</think>\n\n"
+MORE = {"role": "user", "content": "More."}
+
+
+@pytest.mark.parametrize(("template", "opened"), [("qwen3", THOUGHT), ("qwen3_5_think", "Add 3.\n</think>\n\n")])
+@pytest.mark.parametrize("options", [{}, {"tools": ()}, {"max_calls": 0}])
+@pytest.mark.parametrize("reply", ["7", "<tool_call>\n{\n</tool_call>"])
+def test_reasoning_is_never_part_of_the_reply(template: str, opened: str, options: Any, reply: str) -> None:
+    said = Episode(opened + reply, tokenizer=tokenizer_with(template)).turn(GO, **options)
+    assert said == {"role": "assistant", "content": reply, "reasoning_content": "Add 3."}
+
+
+def test_reasoning_that_is_cut_off_is_no_reply() -> None:
+    assert Episode(THOUGHT + "7", tokenizer=tokenizer_with("qwen3")).turn(GO, tools=(), max_tokens=5)["content"] == ""
+
+
+@pytest.mark.parametrize(
+    ("template", "turn", "drops_reasoning", "num_parts"),
+    [
+        ("qwen3", THOUGHT + call("add", step=7), False, 1),
+        ("qwen3", THOUGHT + call("add", step=7), True, 2),
+        ("qwen2_5", call("add", step=7).replace(": ", ":"), False, 2),
+        ("qwen2_5", call("add", step="7"), False, 1),
+        ("qwen2_5", "This is it.\n" + call("add", step=7), False, 2),
+    ],
+    ids=["as_written", "without_reasoning", "other_spacing", "quoted_number", "other_tokens"],
+)
+def test_an_agents_policy_reads_what_a_served_model_would(
+    template: str, turn: str, drops_reasoning: bool, num_parts: int
+) -> None:
+    episode = Episode(turn, "Done.", tokenizer=tokenizer_with(template))
+    asked = {key: value for key, value in episode.turn(GO).items() if not (drops_reasoning and "reasoning" in key)}
+    episode.turn(GO, asked, result("7"))
+    served = episode.tokenizer.apply_chat_template(
+        [GO, asked, result("7")], tools=TOOLS, add_generation_prompt=True, return_dict=False
+    )
+    assert list(episode.policy.drawn[1].request.token_ids) == served
+    rollout = episode.rollout()
+    assert (len(rollout.starts), len(rollout.episode.conversations), rollout.episode.events) == (num_parts, 1, {})
+    assert "\n7\n" in episode.recorder.transcript
+
+
+@pytest.mark.parametrize(("restored", "num_parts"), [("</ask>", 1), ("", 5)])
+def test_a_stop_text_that_is_put_back_or_left_out_is_no_rewrite(restored: str, num_parts: int) -> None:
+    episode, messages = Episode("<ask>How many?</ask> 7", max_tokens=300), [GO | {"content": "Go. " * 100}]
+    for _ in range(5):
+        said = episode.turn(*messages, tools=(), stop=["</ask>"])
+        messages += [said | {"content": said["content"] + restored}, MORE]
+    rollout = episode.recorder.rollout(ResponseText(episode.tokenizer, episode.spec.reward))
+    assert (len(rollout.starts), rollout.finish_reason, rollout.episode.events) == (num_parts, "stop", {})
+
+
+def test_a_rewritten_history_is_an_event_and_does_not_use_up_the_tokens() -> None:
+    episode, question = Episode("One.", max_tokens=30), GO | {"content": "Go. " * 100}
+    episode.turn(question, tools=())
+    for number in range(4):
+        assert episode.turn(question, {"role": "assistant", "content": f"Summary {number}"}, MORE, tools=())
+    assert episode.rollout().episode.events == {"history_rewritten": 4}
+    (warning,) = episode.recorder.events.warnings.values()
+    assert "message 2 had 'One.', and now has 'Summary 0'" in warning
+
+
+def test_another_conversation_or_a_repeated_request_is_no_rewrite() -> None:
+    episode, system = Episode("One."), {"role": "system", "content": "Be brief."}
+    for messages in ([system, GO], [system, GO], [system, MORE], [MORE]):
+        episode.turn(*messages)
+    record = episode.rollout().episode
+    assert (len(record.conversations), record.events) == (4, {})
+
+
+def test_no_conversation_is_longer_than_the_servers_allow() -> None:
+    episode = Episode("x" * 50, max_tokens=100)
+    episode.turn(GO, tools=())
+    assert episode.turn(GO | {"content": "y" * 4060}, tools=())
+    assert len(episode.policy.drawn[1].request.token_ids) + len(episode.policy.drawn[1].token_ids) == 4096 + 100
+
+
+def test_choices_count_as_one_turn_and_any_of_them_can_go_on() -> None:
+    episode = Episode("One.", "Two.", "Three.", maxTurns=2)
+    _, second = asyncio.run(episode.recorder.turns(TurnRequest(messages=[GO], num_choices=2)))
+    assert episode.turn(GO, second.message, MORE, tools=())["content"] == "Three."
+    rollout = episode.rollout()
+    assert (len(rollout.starts), rollout.episode.num_turns, rollout.episode.events) == (1, 2, {})
+    assert len({each.request.seed for each in episode.policy.drawn}) == 3
+
+
+def test_an_untrained_turn_has_no_loss_is_not_judged_and_is_answered_beyond_the_limit() -> None:
+    episode = Episode("8", "yes", maxTurns=1)
+    episode.turn(GO, tools=())
+    assert episode.turn(MORE, tools=(), is_trained=False)["content"] == "yes"
+    verdict = episode.policy.drawn.pop()
+    rollout = episode.rollout()
+    assert (episode.tokenizer.decode(rollout.token_ids), rollout.text, rollout.finish_reason) == (
+        f"8{END}",
+        "8",
+        "stop",
+    )
+    assert [conversation["is_trained"] for conversation in rollout.episode.conversations] == [True, False]
+    record = rollout.episode
+    assert (record.num_untrained_read, record.num_untrained_written) == (len(verdict.request.token_ids), 4)
 
 
 def test_a_request_sets_variables_of_the_chat_template() -> None:

@@ -1,0 +1,136 @@
+"""The one request that all interfaces are translated into. It has the fields of OpenAI's Chat Completions.
+
+Each field of a request is used, refused, or listed in `ignored_fields`.
+"""
+
+from contextlib import suppress
+from typing import Annotated, Any, Literal
+
+from pydantic import AliasChoices, BaseModel, Field, field_validator
+from pydantic_core import from_json
+
+from gvm_tasks.environments.turns import Message
+
+MAX_CHOICES = 16
+
+_WITHOUT_EFFECT = ("store", "user", "metadata", "prompt_cache_key", "service_tier", "stream_options", "include")
+"""Fields that would not change a turn anywhere, so there is no need to say that they are ignored."""
+
+
+class _Function(BaseModel):
+    name: str
+    arguments: str | dict[str, Any] | None = None
+
+    def parsed_arguments(self) -> dict[str, Any]:
+        """As in vLLM, arguments that are not a JSON object count as none."""
+        arguments: Any = self.arguments
+        if isinstance(arguments, str):
+            with suppress(ValueError):
+                arguments = from_json(arguments)
+        return arguments if isinstance(arguments, dict) else {}
+
+
+class _Call(BaseModel):
+    id: str = ""
+    function: _Function
+
+    def for_templates(self) -> dict[str, Any]:
+        function = {"name": self.function.name, "arguments": self.function.parsed_arguments()}
+        return {"type": "function", "function": function, "id": self.id}
+
+
+class _Text(BaseModel):
+    type: Literal["text"]
+    text: str
+
+
+class _Message(BaseModel):
+    role: Literal["system", "developer", "user", "assistant", "tool"]
+    content: str | list[_Text] | None = None
+    name: str | None = None
+    reasoning: str | None = Field(None, validation_alias=AliasChoices("reasoning", "reasoning_content"))
+    tool_calls: list[_Call] | None = None
+    tool_call_id: str = ""
+
+    def for_templates(self) -> Message:
+        text = "\n".join(part.text for part in self.content) if isinstance(self.content, list) else self.content
+        message: Message = {"role": self.role, "content": text or ""}
+        if self.reasoning and self.role == "assistant":
+            message["reasoning_content"] = self.reasoning
+        if self.tool_calls:
+            message["tool_calls"] = [call.for_templates() for call in self.tool_calls]
+        if self.name is not None:
+            message["name"] = self.name
+        if self.role == "tool":
+            message["tool_call_id"] = self.tool_call_id
+        return message
+
+
+class _Definition(BaseModel):
+    name: str
+    description: str | None = None
+    parameters: dict[str, Any] | None = None
+    strict: bool | None = Field(None, exclude_if=lambda strict: strict is None)
+
+
+class _Tool(BaseModel):
+    """Templates print a tool as JSON, so these are vLLM's keys in vLLM's order."""
+
+    type: Literal["function"] = "function"
+    function: _Definition
+
+
+class ChatRequest(BaseModel, extra="allow"):
+    """The fields of a request that count. The job sets the distribution, so `temperature`, `seed` etc. are ignored."""
+
+    model: str | None = None
+    messages: Annotated[list[_Message], Field(min_length=1)]
+    tools: list[_Tool] | None = None
+    tool_choice: Literal["auto", "none", "required"] | dict[str, Any] | None = None
+    parallel_tool_calls: bool | None = None
+    response_format: dict[str, Any] | None = None
+    n: Annotated[int, Field(ge=1, le=MAX_CHOICES)] | None = None
+    max_tokens: Annotated[int, Field(ge=1)] | None = None
+    max_completion_tokens: Annotated[int, Field(ge=1)] | None = None
+    stop: list[str] = []
+    include_stop_str_in_output: bool | None = None
+    continue_final_message: bool | None = None
+    add_generation_prompt: bool | None = None
+    reasoning_effort: str | None = None
+    chat_template_kwargs: dict[str, Any] | None = None
+    stream: bool | None = None
+    stream_options: dict[str, Any] | None = None
+
+    @field_validator("stop", mode="before")
+    @classmethod
+    def _as_list(cls, stop: Any) -> Any:
+        return [text for text in (stop if isinstance(stop, list) else [stop]) if text]
+
+    def ignored_fields(self) -> set[str]:
+        """The names of the fields that have a value, but no effect."""
+        extras = self.model_extra or {}
+        given = {name for name, value in extras.items() if value not in (None, "", [], {})}
+        return given.difference(_WITHOUT_EFFECT)
+
+    def conversation(self, *, has_developer_role: bool) -> list[Message]:
+        """The messages as a chat template takes them.
+
+        If it does not know the role `developer`, those messages and the system's become one, as they do in vLLM.
+        """
+        messages = [message.for_templates() for message in self.messages]
+        if has_developer_role or all(message["role"] != "developer" for message in messages):
+            return messages
+        instructions = [message for message in messages if message["role"] in ("system", "developer")]
+        others = [message for message in messages if message["role"] not in ("system", "developer")]
+        text = "\n\n".join(message["content"] for message in instructions if message["content"])
+        return [{"role": "system", "content": text}, *others]
+
+    def tool_schemas(self) -> list[dict[str, Any]]:
+        """The tools as a chat template takes them."""
+        return [tool.model_dump() for tool in self.tools or ()]
+
+    def effort_variables(self) -> dict[str, Any]:
+        """The variables of the chat template that vLLM derives from `reasoning_effort`."""
+        if self.reasoning_effort is None:
+            return {}
+        return {"reasoning_effort": self.reasoning_effort, "enable_thinking": self.reasoning_effort != "none"}
