@@ -122,3 +122,4 @@ nav:
     - Shared prefixes: adr/0012-shared-prefixes.md
     - Models of other jobs: adr/0013-models-of-other-jobs.md
     - A fused learner: adr/0014-fused-learner.md
+    - Constrained turns: adr/0015-constrained-turns.md

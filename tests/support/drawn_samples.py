@@ -8,6 +8,7 @@ from typing import Any, cast
 import numpy as np
 
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import ANY, FORCED, AllowedTokens, compress_set
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.datatypes.samples import Outcome, Prompt, Rollout, TrainingSample
 from gvm_tasks.environments.single_turn import SingleTurn
@@ -35,6 +36,16 @@ def rollout_of(
         loss_mask=np.array([1] * len(token_ids) if loss_mask is None else loss_mask, np.bool_),
         **(usual | fields),
     )
+
+
+def allowed_of(choices: Sequence[Sequence[int]], *, num_vocab: int) -> AllowedTokens:
+    """What a server would send if these tokens were allowed at each position."""
+    numbers, indices = {}, []
+    for tokens in choices:
+        bits = np.packbits(np.isin(np.arange(num_vocab), tokens), bitorder="little")
+        special = {1: FORCED, num_vocab: ANY}.get(len(tokens))
+        indices.append(special or numbers.setdefault(compress_set(bits.tobytes()), len(numbers)))
+    return AllowedTokens(tuple(numbers), np.array(indices, np.int32))
 
 
 def training_sample(*, advantage: float, **fields: Any) -> TrainingSample:

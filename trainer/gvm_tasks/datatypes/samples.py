@@ -168,6 +168,16 @@ class Rollout:
         return int(np.count_nonzero(self.loss_mask))
 
     @property
+    def is_trained(self) -> Mask:
+        """[T]: the sampled tokens, without those that a constraint forced."""
+        return _unforced(self.loss_mask, self.allowed)
+
+    @property
+    def num_trained(self) -> int:
+        """Number of tokens that carry a loss."""
+        return int(np.count_nonzero(self.is_trained))
+
+    @property
     def is_accepted(self) -> bool:
         """Whether the reward accepted the rollout."""
         return self.outcome == "accepted"
@@ -346,6 +356,9 @@ class TokenSequence:
     starts: tuple[int, ...] = ()
     """Positions in the response at which the policy's context was reset, because an agent restarted its
     conversation. If 0 is among them, the policy did not see the prompt's tokens. It still counts as one sample."""
+    allowed: AllowedTokens | None = None
+    """What constraints allowed at each of the T tokens; None is everything. Probabilities are renormalised over that,
+    so a forced token has the probability 1 under all weights, and is not scored."""
 
     @property
     def part_lengths(self) -> list[int]:
@@ -356,8 +369,13 @@ class TokenSequence:
 
     @property
     def is_scored(self) -> Mask:
-        """[T]: the loss mask."""
-        return np.ones(len(self.response_token_ids), bool) if self.loss_mask is None else self.loss_mask
+        """[T]: the loss mask, without forced tokens."""
+        sampled = np.ones(len(self.response_token_ids), bool) if self.loss_mask is None else self.loss_mask
+        return _unforced(sampled, self.allowed)
+
+
+def _unforced(mask: Mask, allowed: AllowedTokens | None) -> Mask:
+    return mask if allowed is None else mask & ~allowed.is_forced
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
@@ -389,6 +407,7 @@ class TrainingSample(TokenSequence):
             response_token_ids=rollout.token_ids,
             loss_mask=rollout.loss_mask,
             starts=rollout.starts,
+            allowed=rollout.allowed,
             old_logprobs=rollout.logprobs,
             rollout_logprobs=rollout.logprobs,
             advantages=np.broadcast_to(advantage, len(rollout.token_ids)),

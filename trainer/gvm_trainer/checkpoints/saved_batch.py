@@ -1,18 +1,20 @@
 """Open iterations as JSON in a checkpoint.
 
 A planned one names its prompts by ID. A sampled one has them without their rows, which are only needed until a rollout
-has been judged. Arrays are written in base64.
+has been judged. Arrays are written in base64. What constraints allowed is written once for all rollouts, which share
+most of their sets.
 """
 
 import base64
 from collections.abc import Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Annotated, Any, Self
 
 import numpy as np
 from pydantic import PlainSerializer, PlainValidator, TypeAdapter
 
 from gvm_api.base import Contract
+from gvm_tasks.datatypes.constraint import AllowedTokens, join_allowed, shared
 from gvm_tasks.datatypes.frame import NO_FRAME, Frame
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch, SamplingPlan
@@ -73,7 +75,13 @@ def _estimates(source: Group | SavedChoice) -> dict[str, Any]:
 def _write(batch: SampledBatch) -> dict[str, Any]:
     assert batch.realised is None, "nothing that needs the learner is measured ahead"
     groups = [_write_group(group) for group in batch.groups]
-    return _entries(batch) | {"groups": groups, "plan": _PLAN.dump_python(batch.plan, exclude_unset=True)}
+    entries = _entries(batch) | {"groups": groups, "plan": _PLAN.dump_python(batch.plan, exclude_unset=True)}
+    if allowed := join_allowed((len(rollout.token_ids), rollout.allowed) for rollout in batch.rollouts):
+        entries["allowed"] = {
+            "sets": [base64.b64encode(each).decode() for each in allowed.sets],
+            "indices": base64.b64encode(allowed.indices.astype("<i4").tobytes()).decode(),
+        }
+    return entries
 
 
 def _write_group(group: Group) -> dict[str, Any]:
@@ -92,6 +100,7 @@ def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
     del entries["server"], entries["is_at_fault"], entries["later_versions"], entries["num_reread"]
+    del entries["allowed"]  # `_write` has it
     if rollout.frame == NO_FRAME:
         del entries["frame"]
     if rollout.episode is None:
@@ -112,9 +121,23 @@ def _read(saved: Any) -> SampledBatch:
     try:
         groups = [_read_group(group) for group in saved["groups"]]
         plan = _PLAN.validate_python(saved["plan"])
-        return SampledBatch(**saved | {"groups": groups, "plan": plan})
-    except (AttributeError, KeyError, TypeError) as error:
+        entries = saved | {"groups": groups, "plan": plan}
+        if "allowed" in entries:
+            entries["groups"] = _with_allowed(groups, entries.pop("allowed"))
+        return SampledBatch(**entries)
+    except (AttributeError, IndexError, KeyError, TypeError) as error:
         raise ValueError(f"these are not the rollouts of an iteration: {error!r}") from error
+
+
+def _with_allowed(groups: list[Group], saved: dict[str, Any]) -> list[Group]:
+    sets = tuple(shared(base64.b64decode(each)) for each in saved["sets"])
+    indices = np.frombuffer(base64.b64decode(saved["indices"]), "<i4")
+    lengths = [len(rollout.token_ids) for group in groups for rollout in group.rollouts]
+    pieces = iter(AllowedTokens(sets, indices).split(lengths))
+    return [
+        replace(group, rollouts=tuple(replace(rollout, allowed=next(pieces)) for rollout in group.rollouts))
+        for group in groups
+    ]
 
 
 def _read_group(saved: dict[str, Any]) -> Group:

@@ -28,6 +28,7 @@ async def score_rollouts(
             response_token_ids=r.token_ids,
             loss_mask=r.loss_mask,
             starts=r.starts,
+            allowed=r.allowed,
         )
         for r in rollouts
     ]

@@ -13,9 +13,11 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from gvm_tasks.datatypes.constraint import join_allowed
 from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_tasks.images.placement import PlacedImage, placed_in
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
+from gvm_trainer.losses.token_masks import TokenMasks
 from gvm_trainer.losses.transfer import send
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
@@ -46,12 +48,15 @@ class TokenBatch:
     """The images of all prompts, with their places in the row."""
     prefixes: PrefixTree | None = None
     """The tokens that the model computes, if shared prefixes are computed once. Without it, that is the whole row."""
+    masks: TokenMasks | None = None
+    """What constraints allowed at the R tokens; None is everything."""
 
     def to(self, device: torch.device | str) -> Self:
         """The same batch on another device."""
         values = {name: getattr(self, name) for name in self.__dataclass_fields__ if not name.endswith("lengths")}
         moved: dict[str, Any] = {name: send(v, device) for name, v in values.items() if isinstance(v, Tensor)}
-        return replace(self, **moved, prefixes=self.prefixes and self.prefixes.to(device))
+        prefixes, masks = self.prefixes and self.prefixes.to(device), self.masks and self.masks.to(device)
+        return replace(self, **moved, prefixes=prefixes, masks=masks)
 
     def computed(self, values: Tensor) -> Tensor:
         """From a value for each of the N tokens, the values of the tokens that the model computes."""
@@ -170,7 +175,16 @@ def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Any]:
         "part_lengths": torch.tensor(part_lengths),
         "scored_lengths": torch.tensor(scored_lengths),
         "images": tuple(images),
+        "masks": _masks(sequences),
     }
+
+
+def _masks(sequences: Sequence[TokenSequence]) -> TokenMasks | None:
+    allowed = join_allowed((len(sequence.response_token_ids), sequence.allowed) for sequence in sequences)
+    if allowed is None:
+        return None
+    is_scored = _concatenate((sequence.is_scored for sequence in sequences), np.bool_)
+    return TokenMasks.of(allowed[is_scored])
 
 
 def _concatenate(arrays: Iterable[NDArray[Any]], dtype: type[np.generic]) -> NDArray[Any]:

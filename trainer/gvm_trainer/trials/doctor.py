@@ -206,6 +206,7 @@ def _repeat_to_length(sample: TrainingSample, prompt_tokens: int, response_token
         response_token_ids=np.resize(sample.response_token_ids, response_tokens),
         loss_mask=None,
         starts=(),
+        allowed=None,
         old_logprobs=logprobs,
         rollout_logprobs=logprobs,
         advantages=np.ones(response_tokens),

@@ -43,12 +43,13 @@ def sampled_in(groups: Sequence[Group]) -> dict[TrainingKey, Sampled]:
             response_token_ids=rollout.token_ids,
             loss_mask=rollout.loss_mask,
             starts=rollout.starts,
+            allowed=rollout.allowed,
             server=rollout.server,
             logprobs=rollout.logprobs,
         )
         for group in groups
         for rollout in group.rollouts
-        if rollout.num_generated and not rollout.has_failed_episode
+        if rollout.num_trained and not rollout.has_failed_episode
     }
 
 

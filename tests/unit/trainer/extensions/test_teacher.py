@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from drawn_samples import allowed_of
 from end_tokens import PAIRS, verdict, write_qwen
 from safetensors.torch import load_file, save_file
 from transformers import AutoTokenizer
@@ -213,6 +214,12 @@ def test_a_server_scores_each_part_of_a_sample_with_its_key(server, tokenizer, m
     assert scores(server, tokenizer, starts=(2,)) == [-4, -5, 0, -last]
     assert server.requests == [("/v1/completions", "Bearer secret", part) for part in ([2, 3, 4, 5], [6, last])]
     assert scores(server, tokenizer, starts=(0,)) == [0, -5, -6, -last]
+
+
+def test_a_server_is_refused_as_the_teacher_of_constrained_turns(server, tokenizer):
+    with pytest.raises(ValueError, match=r"teacher.*response_format.*teacher\.path"):
+        scores(server, tokenizer, allowed=allowed_of([(4, 5)] * 4, num_vocab=8))
+    assert not server.requests
 
 
 def test_the_run_waits_during_an_outage_of_the_server_and_says_so(server, tokenizer, tmp_path, monkeypatch):

@@ -136,7 +136,8 @@ def require_closed_form(policy: TokenLogprobs, parameters: NormParameters) -> No
 
 
 def _head_inputs(hidden: Tensor, tokens: TokenBatch) -> HeadInputs:
-    return HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=tokens.scored_lengths.tolist())
+    lengths = tokens.scored_lengths.tolist()
+    return HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=lengths, masks=tokens.masks)
 
 
 @contextmanager

@@ -7,6 +7,7 @@ Shapes: B sequences with R response tokens, one after the other; b sequences of 
 vocabulary; d width. H [b, T, d] are the head's inputs. D [b, T, V] is softmax − onehot at response tokens and 0
 elsewhere, multiplied by the derivative of the bound if logits are bounded. The gradient of −Σ_t log π(y_t) with respect
 to the head's matrix W is DᵀH, with respect to H it is D W, and ‖DᵀH‖² = Σ_{t,s} (D Dᵀ)_{ts} (H Hᵀ)_{ts}.
+Under a constraint the softmax is that of the allowed tokens, and D is 0 at the others.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,6 +20,7 @@ from torch import Tensor, nn
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.losses.batching import TokenBatch
+from gvm_trainer.losses.token_masks import TokenMasks
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -31,6 +33,8 @@ class HeadInputs:
     """y [R]"""
     lengths: Sequence[int]
     """Number of response tokens of each of the B sequences."""
+    masks: TokenMasks | None = None
+    """[R]"""
 
     @property
     def dtype(self) -> torch.dtype:
@@ -86,7 +90,8 @@ def score_head(
         rows, index = group.to(inputs.hidden.device), _token_index(inputs.lengths, group).to(inputs.hidden.device)
         mask, targets, hidden = index < len(inputs.targets), all_targets[index], all_hidden[index]
         H = hidden.to(inputs.dtype)
-        slices = _LogitSlices(hidden, head, max(1, chunk_elements // max(1, mask.numel())))
+        masks = None if inputs.masks is None else inputs.masks.at(index)
+        slices = _LogitSlices(hidden, head, max(1, chunk_elements // max(1, mask.numel())), masks)
         logprobs, normalisers = _log_partition(slices, targets)
         gram = H.new_zeros(len(rows), H.shape[1], H.shape[1]) if is_gram else None
         for start, logits in slices:
@@ -96,6 +101,8 @@ def score_head(
             D.scatter_(2, column, residual[..., None]).mul_(mask[..., None])
             if (slope := head.transform.slope(logits)) is not None:
                 D *= slope
+                if masks is not None:
+                    D.masked_fill_(logits.isneginf(), 0.0)  # a bound has no slope at an excluded token's logit
             if gram is not None:
                 gram.baddbmm_(D, D.mT)
             else:
@@ -113,13 +120,16 @@ def score_head(
 
 def residuals_at(inputs: HeadInputs, head: Head, scores: HeadScores, tokens: TokenBatch) -> list[Tensor]:
     """D of each sequence at the columns of its own tokens, [T, L]."""
-    columns = (inputs.hidden, inputs.targets, scores.logprobs, scores.log_normalisers)
+    all_positions = torch.arange(len(inputs.targets), device=inputs.targets.device)
+    columns = (inputs.hidden, inputs.targets, scores.logprobs, scores.log_normalisers, all_positions)
     by_sequence = zip(*(torch.split(column, list(inputs.lengths)) for column in columns), strict=True)
     residuals = []
     for ids, sequence_columns in zip(torch.split(tokens.input_ids, tokens.lengths.tolist()), by_sequence, strict=True):
-        hidden, targets, logprobs, normalisers = sequence_columns
+        hidden, targets, logprobs, normalisers, positions = sequence_columns
         logits = head.logits(hidden, ids)
         others = (logits - normalisers[:, None]).exp()
+        if inputs.masks is not None:
+            others.masked_fill_(inputs.masks.at(positions).excludes(ids), 0.0)
         D = torch.where(targets[:, None] == ids, logprobs.expm1()[:, None], others)
         slope = head.transform.slope(logits)
         residuals.append(D if slope is None else D * slope)
@@ -152,13 +162,13 @@ def _target_column(targets: Tensor, start: int, width: int) -> tuple[Tensor, Ten
 
 
 class _LogitSlices:
-    """Logits [b, T, ≤ width] of slices of the vocabulary.
+    """Logits [b, T, ≤ width] of slices of the vocabulary. Those of excluded tokens are −∞.
 
     They are recomputed in each pass unless one slice holds all.
     """
 
-    def __init__(self, hidden: Tensor, head: Head, width: int) -> None:
-        self._hidden, self._head, self._width = hidden, head, width
+    def __init__(self, hidden: Tensor, head: Head, width: int, masks: TokenMasks | None) -> None:
+        self._hidden, self._head, self._width, self._masks = hidden, head, width, masks
         self.dtype = torch.promote_types(hidden.dtype, torch.float32)
         self._whole = self._at(0) if width >= head.weight.shape[0] else None
 
@@ -167,7 +177,11 @@ class _LogitSlices:
             yield start, self._at(start) if self._whole is None else self._whole
 
     def _at(self, start: int) -> Tensor:
-        return self._head.logits(self._hidden, slice(start, start + self._width))
+        logits = self._head.logits(self._hidden, slice(start, start + self._width))
+        if self._masks is None:
+            return logits
+        token_ids = torch.arange(start, start + logits.shape[2], device=logits.device)
+        return logits.masked_fill_(self._masks.excludes(token_ids), -torch.inf)
 
 
 def _groups(lengths: Sequence[int], shape: torch.Size, chunk_elements: int) -> Iterator[tuple[Tensor, bool]]:

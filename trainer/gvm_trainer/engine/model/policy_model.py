@@ -24,6 +24,7 @@ from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.engine.sketches import SketchSum
 from gvm_trainer.losses.batching import TokenBatch
 from gvm_trainer.losses.terms import TokenScores
+from gvm_trainer.losses.token_masks import TokenMasks
 
 _FEWEST_CHUNKS = 8
 _CHUNK_ELEMENTS = 1 << 28
@@ -110,7 +111,8 @@ class TokenLogprobs(nn.Module):
             return hidden
         columns, num_parts = (tokens.at_contexts(hidden), tokens.targets, tokens.rows), self.num_head_parts(tokens)
         cache: dict[int, HeadScores] = {}
-        score = partial(self._scores, sketch=sketch, divergence=divergence, cache=cache)
+        masks = None if tokens.masks is None else tokens.masks.split(num_parts)
+        score = partial(self._scores, masks=masks, sketch=sketch, divergence=divergence, cache=cache)
         recomputed = partial(self.recomputation, score)
         # A single part's logits would be recomputed at once. A divergence keeps several times as much.
         keeps_logits = num_parts == 1 and self.chunk_tokens is not None and divergence is None
@@ -187,6 +189,7 @@ class TokenLogprobs(nn.Module):
         targets: Tensor,
         rows: Tensor,
         *,
+        masks: list[TokenMasks] | None,
         sketch: SketchSum | None,
         divergence: Divergence | None,
         cache: dict[int, HeadScores],
@@ -194,10 +197,13 @@ class TokenLogprobs(nn.Module):
         """Entropy [n] and log-probabilities [n] of a part's targets, in float32 or wider.
 
         `cache` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
-        them if it is wanted.
+        them if it is wanted. With `masks`, one for each part, all are those of the allowed tokens' distribution.
         """
         outputs, maps, is_first = self.head(inputs), sketch.maps if sketch else None, part not in cache
-        if outputs.dtype == torch.bfloat16 and divergence is None:
+        restricted = masks[part].applied_to if masks else lambda values: values
+        bounds_masks = bool(masks) and self.transform.cap is not None  # the bound would let excluded tokens back in
+        if outputs.dtype == torch.bfloat16 and divergence is None and not bounds_masks:
+            outputs = restricted(outputs)
             if is_first:
                 with torch.no_grad():
                     cache[part] = self.kernel(head_scores)(outputs.detach(), targets, self.transform, maps)
@@ -205,7 +211,7 @@ class TokenLogprobs(nn.Module):
             scores = [with_gradient(outputs, targets, cache[part].logprobs, self.transform, gradient)]
         else:  # autograd needs the whole distribution for a divergence, and is as fast in float32
             logits = self.transform.capped(outputs.to(torch.promote_types(outputs.dtype, torch.float32)))
-            log_probs = logits.log_softmax(dim=-1)
+            log_probs = restricted(logits).log_softmax(dim=-1)
             scores = [log_probs.gather(-1, targets[:, None])[:, 0]]
             if is_first:
                 with torch.no_grad():

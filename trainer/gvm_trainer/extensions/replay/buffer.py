@@ -13,6 +13,7 @@ import numpy as np
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
+from gvm_tasks.datatypes.constraint import AllowedTokens, join_allowed, shared
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.method.estimator.weighting import StoredResponse
 from gvm_trainer.method.migrations import upgraded_replay
@@ -66,7 +67,7 @@ class ReplayBuffer:
                 )
                 for rollout in group.rollouts
                 if rollout.is_accepted
-                and rollout.num_generated
+                and rollout.num_trained
                 and not (self._masks_truncated and rollout.finish_reason == "length")
             ]
             if responses:
@@ -104,6 +105,10 @@ class ReplayBuffer:
         if any(r.starts for r in rollouts):
             arrays["num_starts"] = np.array([len(r.starts) for r in rollouts], dtype=np.int64)
             arrays["starts"] = np.array([start for r in rollouts for start in r.starts], dtype=np.int64)
+        if allowed := join_allowed((len(r.token_ids), r.allowed) for r in rollouts):
+            arrays["allowed_indices"] = allowed.indices
+            arrays["allowed_sizes"] = np.array([len(each) for each in allowed.sets], dtype=np.int64)
+            arrays["allowed_sets"] = np.frombuffer(b"".join(allowed.sets), np.uint8)
         # Not in the metadata, which is limited to 100 MB.
         arrays["prompts"] = np.frombuffer(json.dumps([[p.id, p.text, p.answer] for p in prompts]).encode(), np.uint8)
         save_file(arrays, directory / _FILE, metadata={"reward": reward})
@@ -159,23 +164,34 @@ class ReplayBuffer:
             *(content[name].tolist() for name in ("owners", "iterations", "indices")),
             *(_split(content[name], content["lengths"]) for name in ("tokens", "logprobs", "loss_mask")),
             _split(content.get("starts", np.empty(0, np.int64)), num_starts),
+            _allowed_in(content),
             strict=True,
         )
-        for owner, iteration, index, response_tokens, response_logprobs, response_mask, response_starts in rows:
+        for owner, iteration, index, token_ids, logprobs, loss_mask, starts, allowed in rows:
             prompt = prompts[owner]
             rollout = Rollout(
                 prompt_id=prompt.id,
                 index=index,
-                token_ids=response_tokens,
-                logprobs=response_logprobs,
-                loss_mask=response_mask,
-                starts=tuple(response_starts.tolist()),
+                token_ids=token_ids,
+                logprobs=logprobs,
+                loss_mask=loss_mask,
+                starts=tuple(starts.tolist()),
+                allowed=allowed,
                 text="",
                 finish_reason="stop",
                 policy_version=iteration - 1,
             )
             stored = StoredResponse(prompt=prompt, rollout=rollout, iteration=iteration)
             self._stored.setdefault(prompt.id, []).append(stored)
+
+
+def _allowed_in(content: dict[str, np.ndarray]) -> list[AllowedTokens | None]:
+    """What constraints allowed in each response. They are saved as one, so that each set is written once."""
+    lengths = content["lengths"].tolist()
+    if "allowed_indices" not in content:
+        return [None] * len(lengths)
+    sets = tuple(shared(each.tobytes()) for each in _split(content["allowed_sets"], content["allowed_sizes"]))
+    return AllowedTokens(sets, content["allowed_indices"]).split(lengths)
 
 
 def _split(flat: np.ndarray, lengths: np.ndarray) -> list[np.ndarray]:

@@ -20,6 +20,7 @@ from gvm_trainer.engine.model.policy_model import Divergence, TokenLogprobs
 from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.tokens import check_tokens
 from gvm_trainer.losses.batching import TokenBatch
+from gvm_trainer.losses.token_masks import TokenMasks
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -39,6 +40,7 @@ class Teacher:
         with torch.no_grad():
             hidden = self.module(replace(tokens, input_ids=tokens.input_ids.clamp(max=last_token)), without_head=True)
         parts = tokens.at_contexts(hidden).tensor_split(num_parts)
+        masks = None if tokens.masks is None else tokens.masks.split(num_parts)
 
         def of_part(log_probs: Tensor, part: int) -> Tensor:
             logits = nn.functional.linear(parts[part], *self.head).to(log_probs.dtype)
@@ -46,9 +48,17 @@ class Teacher:
             if teacher_log_probs.shape != log_probs.shape:
                 columns = torch.arange(log_probs.shape[1], device=teacher_log_probs.device).clamp(max=last_token)
                 teacher_log_probs = teacher_log_probs[:, columns]
+            if masks is not None:
+                teacher_log_probs = _renormalised(teacher_log_probs, masks[part])
             return divergence(log_probs, teacher_log_probs, clip=self.clip)
 
         return of_part
+
+
+def _renormalised(log_probs: Tensor, masks: TokenMasks) -> Tensor:
+    """The teacher [n, V] under the policy's constraints. Excluded tokens stay, as the policy gives them no weight."""
+    log_allowed = masks.applied_to(log_probs).logsumexp(dim=-1)
+    return log_probs - (log_allowed * masks.is_constrained)[:, None]
 
 
 class TeacherHook(ForwardHook):

@@ -100,7 +100,18 @@ class TeacherServer:
         return warnings
 
     async def score_samples(self, samples: Sequence[TrainingSample]) -> list[TrainingSample]:
-        """The samples with their `teacher_logprobs`."""
+        """The samples with their `teacher_logprobs`.
+
+        Raises:
+            InvalidInputError: a sample has a constraint, over whose tokens a server cannot renormalise.
+        """
+        if any(sample.allowed is not None for sample in samples):
+            raise InvalidInputError(
+                _FIELD,
+                "the agent constrains a turn with tool_choice, response_format or a strict tool, and a server cannot "
+                "give the teacher's probabilities among the allowed tokens",
+                "load the teacher with spec.algorithm.teacher.path, or leave those out of the agent's requests",
+            )
         if not self._is_checked:
             await self.check()
         return await gather_or_cancel(map(self._score_sample, samples))

@@ -162,7 +162,7 @@ class Baseline:
     def _thinned(self, responses: Sequence[_Prepared], costs: FloatArray, sampling_cost: float) -> list[_Prepared]:
         rewards, values = np.array([(response.reward, self._baseline_of(response)) for response in responses]).T
         norms = np.array(
-            [r.scale * r.share * expected_norm(r.rollout.logprobs[r.rollout.loss_mask]) for r in responses]
+            [r.scale * r.share * expected_norm(r.rollout.logprobs[r.rollout.is_trained]) for r in responses]
         )
         price = noise_price(norms * np.abs(np.clip(rewards, *_USUAL_REWARDS) - values), costs, sampling_cost)
         kept = kept_chances(norms * np.abs(rewards - values), costs, price)

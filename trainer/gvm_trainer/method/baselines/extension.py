@@ -37,8 +37,8 @@ class BaselineFitting(Extension):
 
 
 def _entropy(batch: SampledBatch) -> float | None:
-    """The mean of −log π over all sampled tokens."""
-    logprobs = np.concatenate([rollout.logprobs[rollout.loss_mask] for rollout in batch.rollouts])
+    """The mean of −log π over all sampled tokens that were not forced."""
+    logprobs = np.concatenate([rollout.logprobs[rollout.is_trained] for rollout in batch.rollouts])
     finite = logprobs[np.isfinite(logprobs)]
     return abs(float(finite.mean(dtype=np.float64))) if finite.size else None
 

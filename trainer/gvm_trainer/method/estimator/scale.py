@@ -34,10 +34,10 @@ def trl_scale(
     if estimator.weighting == "sequence_mean":
         return num_considered / max(worth * len(sampled) + len(replayed), 1)
     num_tokens = worth * sum(_mean_length(group, estimator) for group in sampled)
-    num_tokens += sum(stored.rollout.num_generated for stored in replayed)
+    num_tokens += sum(stored.rollout.num_trained for stored in replayed)
     return num_considered * estimator.response_length / num_tokens if num_tokens else 1.0
 
 
 def _mean_length(group: Group, estimator: Estimator) -> float:
     kept = [r for r in group.rollouts if not (estimator.masks_truncated and r.finish_reason == "length")]
-    return sum(rollout.num_generated for rollout in kept) / len(group.rollouts)
+    return sum(rollout.num_trained for rollout in kept) / len(group.rollouts)

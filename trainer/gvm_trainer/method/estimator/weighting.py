@@ -9,6 +9,8 @@ With m prompts in the mini-batch (including those without samples) and a constan
                    gives it the scale of a token mean.
     sequence_mean  the same with each response's own length in place of T0, as in GRPO (arXiv 2402.03300).
     token_mean     1/(response tokens of the mini-batch's training samples), the weights of the paper's code.
+
+Tokens that a constraint forced do not count in these lengths.
 """
 
 from collections.abc import Callable, Sequence
@@ -103,13 +105,13 @@ def training_samples(
     graded = _graded(groups, estimator, focus)
     kept = [each for each in graded if _is_trained_on(each, estimator)]
     # Tokens that are not trained on count too, so that dropping a response never raises the weight of another.
-    common_tokens = sum(each.rollout.num_generated for each in graded) if is_token_mean else estimator.response_length
+    common_tokens = sum(each.rollout.num_trained for each in graded) if is_token_mean else estimator.response_length
     # The mean is over tokens or over prompts.
-    num_new = sum(each.rollout.num_generated for each in kept) if is_token_mean else len(groups)
-    num_all = num_new + sum(stored.rollout.num_generated if is_token_mean else 1 for stored in replayed)
+    num_new = sum(each.rollout.num_trained for each in kept) if is_token_mean else len(groups)
+    num_all = num_new + sum(stored.rollout.num_trained if is_token_mean else 1 for stored in replayed)
 
     def tokens(rollout: Rollout) -> int:
-        return rollout.num_generated if estimator.weighting == "sequence_mean" else common_tokens
+        return rollout.num_trained if estimator.weighting == "sequence_mean" else common_tokens
 
     samples = []
     for group, rollout, advantage, share in kept:
@@ -151,7 +153,7 @@ def _graded(groups: Sequence[Group], estimator: Estimator, focus: float) -> list
 
 
 def _is_trained_on(graded: _Graded, estimator: Estimator) -> bool:
-    if not graded.rollout.num_generated:
+    if not graded.rollout.num_trained:
         return False
     if estimator.baseline is not None:  # the advantage is still the reward, so 0 does not mean "no gradient"
         return bool(estimator.baseline.factor(graded.rollout))
