@@ -8,7 +8,7 @@ from typing import cast
 import numpy as np
 import pytest
 import torch
-from drawn_samples import named, rollout_of
+from drawn_samples import allowed_of, named, rollout_of
 
 from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.gang import Gang, _pickle
@@ -91,3 +91,16 @@ def test_the_counted_tokens_are_those_that_the_ranks_compute(max_tokens: int) ->
     computed = sum(len(batch.computed(batch.input_ids)) for shard in ranks for batch in shard if len(batch.targets))
     assert sum(ranks[0].num_computed) == computed
     assert computed // 100 == (10 if max_tokens == 50 else 3), "each micro-batch has the template once"
+
+
+def test_each_rank_gets_the_allowed_tokens_of_its_own_sequences() -> None:
+    """Sequence i has a forced token, and then a choice between i and 0 at each of the others."""
+    constrained = [
+        replace(each, allowed=allowed_of([(i,), *[(0, i)] * (i - 1)], num_vocab=8))
+        for i, each in enumerate(SEQUENCES, start=1)
+    ]
+    batches = [batch for shard in shards(constrained, max_tokens=7) for batch in shard if len(batch.targets)]
+    assert sum(len(batch.targets) for batch in batches) == 10
+    for batch in batches:
+        allowed = [(~row).nonzero()[:, 0].tolist() for row in batch.masks.excludes(torch.arange(8))]
+        assert allowed == [[0, target] for target in batch.targets.tolist()]
