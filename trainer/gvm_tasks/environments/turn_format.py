@@ -48,16 +48,16 @@ _VLLM_PARSERS = {
 _SWITCHES: list[dict[str, bool]] = [{name: on} for name in ("enable_thinking", "thinking") for on in (True, False)]
 """The variables with which chat templates turn reasoning on and off."""
 
-_QUESTION = {"role": "user", "content": "question_text"}
+_QUESTION: dict[str, Any] = {"role": "user", "content": "question_text"}
 _REPLY = {"role": "assistant", "content": "reply_text"}
 _THOUGHT = "reasoning_text"
 _FUNCTION = {"name": "look_up", "arguments": {"word": "seventeen"}}
-_CALL = {
+_CALL: dict[str, Any] = {
     "role": "assistant",
     "content": "",
     "tool_calls": [{"id": "call00001", "type": "function", "function": _FUNCTION}],
 }
-_RESULT = {"role": "tool", "name": "look_up", "tool_call_id": "call00001", "content": "result_text"}
+_RESULT: dict[str, Any] = {"role": "tool", "name": "look_up", "tool_call_id": "call00001", "content": "result_text"}
 _PARAMETERS = {"type": "object", "properties": {"word": {"type": "string", "description": "A word."}}}
 _TOOLS = [{"type": "function", "function": {"name": "look_up", "description": "Look up.", "parameters": _PARAMETERS}}]
 
