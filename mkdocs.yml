@@ -123,3 +123,4 @@ nav:
     - Models of other jobs: adr/0013-models-of-other-jobs.md
     - A fused learner: adr/0014-fused-learner.md
     - Constrained turns: adr/0015-constrained-turns.md
+    - The endpoint for agents: adr/0016-agents-endpoint.md
