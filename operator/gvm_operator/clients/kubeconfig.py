@@ -52,11 +52,13 @@ def current_context() -> Context:
     Raises:
         ValueError: there is neither of them, or the kubeconfig is invalid.
     """
-    listed = os.environ.get("KUBECONFIG") or "~/.kube/config"
-    paths = (Path(file).expanduser().absolute() for file in listed.split(os.pathsep) if file)
+    # Like kubectl, leave a tilde in the variable as it is: the file that it seems to name may be of another cluster.
+    listed = os.environ.get("KUBECONFIG") or str(Path("~/.kube/config").expanduser())
+    paths = (Path(file).absolute() for file in listed.split(os.pathsep) if file)
     if not (files := tuple(path for path in paths if path.exists())):
         if (account := service_account()) is None:
-            raise ValueError(f"there is no kubeconfig at {listed}; set KUBECONFIG to a kubeconfig file")
+            hint = ", with $HOME in place of ~" if "~" in listed else ""
+            raise ValueError(f"there is no kubeconfig at {listed}; set KUBECONFIG to a kubeconfig file{hint}")
         return account
     with as_invalid(files):
         # The first file that has a current context decides. The Python client would take the last.

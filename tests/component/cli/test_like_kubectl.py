@@ -197,6 +197,17 @@ def test_the_first_file_with_a_current_context_decides(cluster, kubeconfig, curr
     assert like_kubectl(*servers) == (True, *(bearer("t") if at == reached else set() for at in (0, 1)))
 
 
+@pytest.mark.parametrize(("listed", "reached"), [("~/staging:{home}/production", 1), ("", 0)])
+def test_a_tilde_only_means_home_in_the_default_path(cluster, kubeconfig, tmp_path, monkeypatch, listed, reached):
+    servers = cluster(), cluster()
+    kubeconfig("staging", servers[0].entry)
+    kubeconfig("production", servers[1].entry)
+    (tmp_path / ".kube").mkdir()
+    (tmp_path / ".kube/config").write_text((tmp_path / "staging").read_text())
+    monkeypatch.setenv("KUBECONFIG", listed.format(home=tmp_path))
+    assert like_kubectl(*servers) == (True, *(bearer("t") if at == reached else set() for at in (0, 1)))
+
+
 def get_with(session):
     with session.kubectl("get", "--raw", "/api", stdout=subprocess.DEVNULL) as process:
         assert process.wait(120) == 0
