@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 PAUSE_SECONDS, TIMEOUT_SECONDS, NUM_MISSES = 10.0, 40.0, 2
 """A server is reported within 100 s. One miss is not enough, because the learner itself may have been busy."""
 _PATH = "/weight_info"
-"""Unlike /health, it needs the engine."""
+"""Unlike /health, it waits for the engine."""
 
 
 class Heartbeat:

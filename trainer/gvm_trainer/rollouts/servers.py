@@ -119,7 +119,7 @@ class Address:
     """A server's address while it is listed, and the calls in progress there."""
 
     url: str
-    _is_gone: bool = False
+    is_gone: bool = False
     _calls: set[asyncio.Timeout] = field(default_factory=set)
 
     @asynccontextmanager
@@ -132,7 +132,7 @@ class Address:
         Raises:
             ServerGoneError: the address has disappeared.
         """
-        if self._is_gone:
+        if self.is_gone:
             raise ServerGoneError.of(self.url)
         call = asyncio.timeout(None)
         try:
@@ -148,7 +148,7 @@ class Address:
 
     def vanish(self) -> None:
         """Interrupt all calls, including later ones."""
-        self._is_gone = True
+        self.is_gone = True
         for call in self._calls:
             call.reschedule(0.0)
 

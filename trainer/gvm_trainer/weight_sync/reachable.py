@@ -8,6 +8,9 @@ from gvm_trainer.rollouts.servers import Address, ServerError, ServerGoneError
 from gvm_trainer.weight_sync.contract import UnreachableError
 from gvm_trainer.weight_sync.control import ServerControl, open_http, wait_for_all
 
+_UNLISTED_SECONDS = 2.0
+"""Time in which a server that has left DNS can receive a call. Its answer may never come."""
+
 
 class ReachableServers:
     """The servers of a sync, without those that turned out to be unreachable."""
@@ -33,9 +36,19 @@ class ReachableServers:
         return await wait_for_all(self.call_one(address, step) for address in self.controls)
 
     async def try_call_all(self, step: Callable[[ServerControl], Awaitable[None]]) -> None:
-        """Call every server, including those that were unreachable, and ignore errors."""
+        """Call every server, including those that were unreachable, and ignore errors.
+
+        A server also leaves DNS while its engine hangs. If that recovers, it works off its calls, and must not stay
+        paused by an earlier one.
+        """
         anew = ReachableServers(self.controls)
-        await asyncio.gather(*(anew.call_one(address, step) for address in self.controls), return_exceptions=True)
+
+        async def call(address: Address) -> None:
+            await anew.call_one(address, step)
+            if address.is_gone:
+                await asyncio.wait_for(step(self.controls[address]), _UNLISTED_SECONDS)
+
+        await asyncio.gather(*map(call, self.controls), return_exceptions=True)
 
 
 @asynccontextmanager

@@ -312,6 +312,27 @@ def test_a_server_that_vanishes_while_it_is_waited_for_does_not_hold_up_the_othe
     assert good.version == "3"
 
 
+def test_a_server_that_has_left_dns_during_a_sync_does_not_stay_paused(
+    tmp_path: Path, pair: tuple[FakeServer, FakeServer]
+) -> None:
+    hung, _ = pair
+    names, port = NameService("127.0.0.1"), hung.url.rpartition(":")[2]
+    has_recovered = threading.Event()
+
+    def hang(step: str) -> None:
+        if step == "fetch":
+            names.addresses.clear()
+            has_recovered.wait(30)
+
+    hung.fail = hang
+    sync = FilesystemWeightSync([f"dns+http://rollout:{port}"], directory=tmp_path, timeout_seconds=30)
+    result = run_with(names, lambda: sync.push(ListedWeights(WEIGHTS), 3))
+    has_recovered.set()
+
+    assert result.num_servers == 0
+    assert (hung.calls[0], hung.calls[-1]) == (SEQUENCE[0], "resume")
+
+
 def test_a_server_whose_restoring_hangs_does_not_keep_another_from_being_restored(
     tmp_path: Path, pair: tuple[FakeServer, FakeServer]
 ) -> None:
