@@ -737,7 +737,8 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     learner trains, and `main` is the time that the learner waited for them."""
 
     stage_fractions: dict[str, float | None] | None = None
-    """Each stage's share of `seconds.total`. With `other`, the time between the stages, they add up to 1."""
+    """Each stage's share of `seconds.total`. With `other`, they add up to 1. That is the time between the stages, and
+    the time spent waiting while no server works, which also counts as idle."""
 
     learner_tokens_per_second: Annotated[float | None, Gauge("gvm_learner_tokens_per_second", unit="tokens/second")] = (
         None

@@ -39,6 +39,7 @@ OPERATOR = (
     gauge("gvm_job_eval_reward", "1", "Held-out mean reward according to the job's status."),
     gauge("gvm_job_restarts", "1", "How often the learner has been restarted."),
     gauge("gvm_job_learner_silent", "1", "1 if the learner runs but has not reported for two minutes, else 0."),
+    gauge("gvm_job_without_servers", "1", "1 if the learner trains but none of its servers is ready, else 0."),
     gauge("gvm_job_collapsed", "1", "1 if the job has the finding Collapsed, else 0."),
     gauge("gvm_job_start_time_seconds", "seconds", "Unix time at which the job started; absent before."),
     gauge("gvm_job_completion_time_seconds", "seconds", "Unix time at which the job finished; absent before."),

@@ -50,6 +50,7 @@ async def connect_to_peers(
             concurrency=concurrency and concurrency * spec.rollout.data_parallel_size,
             num_probes=spec.num_probes,
             timeout_seconds=spec.rollout.request_timeout_seconds,
+            startup_seconds=spec.run_policy.startup_deadline_seconds,
             retries=spec.rollout.request_retries,
             stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),
             stop_strings=spec.rollout.stop,

@@ -117,6 +117,17 @@ spec:
         description: >-
           The learner of {{ $job }} has not reported for five minutes, although its pods run and hold their GPUs.
           Delete its pods to restart it, or wait for runPolicy.restartAfterSilenceSeconds.
+    - alert: GVMJobWithoutServers
+      expr: max by (namespace, job) (gvm_job_without_servers) == 1
+      for: 5m
+      labels:
+        {{- include "gvm-operator.alertLabels" (list $ "warning") | nindent 8 }}
+      annotations:
+        {{- include "gvm-operator.runbook" (list $ "GVMJobWithoutServers") }}
+        summary: A learner has no rollout server.
+        description: >-
+          No server of {{ $job }} has been ready for five minutes, so its learner holds its GPUs for nothing.
+          gvm status {{ `{{ $labels.job }} -n {{ $labels.namespace }}` }} names the pod, and says what it is doing.
     - alert: GVMJobStalled
       # A first iteration has nothing to be compared with.
       expr: |-

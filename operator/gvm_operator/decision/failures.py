@@ -34,7 +34,8 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
         # The node is back, or the eviction was called off.
         return None if sum(map(objects.is_active, staying)) == job["spec"]["completions"] else recorded
     servers_lost_nodes = nodes.lacks_nodes_in_queue(observed) and _lacked_servers(observed, cause, staying)
-    is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt) or servers_lost_nodes
+    is_due_to_servers = servers_lost_nodes or _gave_up_on_new_servers(observed, staying)
+    is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt) or is_due_to_servers
     # A node is only declared lost after its peers have failed. Other causes get vaguer once pods are gone.
     is_better = cause.reason in (REMOVED, NODE_NOT_READY, *FATAL) or reasons.failure(staying) is not None
     is_settled = recorded and (recorded.disruption or recorded.reason == SILENT) and cause.reason not in FATAL
@@ -86,6 +87,20 @@ def _lacked_servers(observed: Observed, failed: Trouble, learners: list[Manifest
     are_down = not any(map(objects.is_ready, servers)) and reasons.trouble(servers) is not None
     gave_up = reasons.termination_message(learners, env.SERVER_ERROR)
     return are_down or (bool(gave_up) and not all(map(objects.is_ready, servers)))
+
+
+def _gave_up_on_new_servers(observed: Observed, learners: list[Manifest]) -> bool:
+    """Whether a learner that was training has stopped waiting for servers which are starting without any trouble.
+
+    One that an upgrade has left running may wait less long than servers need. This cannot repeat without training in
+    between, and the startup deadline limits the next attempt.
+    """
+    was_training = conditions.is_true(observed.status.conditions, conditions.LEARNER_RUNNING)
+    gave_up = bool(reasons.termination_message(learners, env.SERVER_ERROR))
+    servers = [pod for pod in observed.pods_of(names.ROLLOUT) if objects.is_active(pod)]
+    have_worked = any(objects.is_ready(pod) or objects.has_stopped_answering(pod) for pod in servers)
+    are_starting = bool(servers) and not have_worked and reasons.trouble(servers) is None
+    return was_training and gave_up and are_starting
 
 
 def _never_ran(observed: Observed, attempt: int) -> bool:

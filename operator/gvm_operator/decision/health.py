@@ -56,6 +56,13 @@ def _health(status: JobStatus, refusal: Refusal | None) -> tuple[str, str, str]:
     return conditions.RECONCILING, status.phase, status.message
 
 
+def lacks_servers(status: JobStatus) -> bool:
+    """Whether the job's learner trains, and none of its servers is ready."""
+    servers = status.role(names.ROLLOUT)
+    is_training = status.phase == "Running" and conditions.is_true(status.conditions, conditions.LEARNER_RUNNING)
+    return is_training and servers.desired > 0 and servers.ready == 0
+
+
 def _standstill(status: JobStatus) -> Condition | None:
     """Why a job that is running does not train: its learner is silent, or none of its servers works."""
     learner = conditions.find(status.conditions, conditions.LEARNER_RUNNING)

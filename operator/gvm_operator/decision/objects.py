@@ -66,6 +66,18 @@ def is_ready(pod: Manifest) -> bool:
     return condition_of(pod, "Ready") is not None and not is_leaving(pod)
 
 
+def has_stopped_answering(pod: Manifest) -> bool:
+    """Whether a pod is no longer ready, although the same containers are still running."""
+    ready = any_condition(pod, "Ready")
+    starts = [time_of(state.get("running", {}).get("startedAt")) for state in _states(pod).values()]
+    lost_at = time_of(ready.get("lastTransitionTime"))
+    if ready.get("status") != "False" or lost_at is None or not starts or is_leaving(pod):
+        return False
+    # The kubelet may note a container's end only after it has started the next one, which then has not yet `started`.
+    have_started = all(container.get("started") for container in pod["status"]["containerStatuses"])
+    return have_started and all(start is not None and start < lost_at for start in starts)
+
+
 def is_out_of_reach(pod: Manifest) -> bool:
     """Whether a pod's node does not respond. Kubernetes then declares the pod not ready, but not its containers."""
     if condition_of(pod, NODE_LOST) is not None:

@@ -140,6 +140,22 @@ def unreachable_node_trouble(pods: Sequence[Manifest]) -> Trouble | None:
     return None
 
 
+def unready_text(pods: Sequence[Manifest]) -> str:
+    """What one of these pods is doing, which are not ready although Kubernetes shows no trouble with them.
+
+    Empty if none is active. The node is named, because nothing else may show that it is dead.
+    """
+    active = [pod for pod in pods if objects.is_active(pod)]
+    if not active:
+        return ""
+    pod = min(active, key=_urgency)
+    if objects.is_leaving(pod):
+        return f"pod {_name_and_node(pod)} is stopping"
+    if objects.has_stopped_answering(pod):
+        return f"pod {_name_and_node(pod)} has stopped answering"
+    return f"pod {_name_and_node(pod)} is starting"
+
+
 def stopping_message(pods: Sequence[Manifest]) -> str:
     """How many pods have not stopped yet, and where, because they never do on a node that is lost."""
     number = "1 pod is" if len(pods) == 1 else f"{len(pods)} pods are"
@@ -187,6 +203,12 @@ def _pod_trouble(pod: Manifest) -> Trouble | None:
     reason = refusal.get("reason") or "Unschedulable"
     message = f"pod {pod['metadata']['name']}: {scheduler_message(pod) or reason}"
     return Trouble(reason=reason, message=one_line(message, _LAST_ERROR_LIMIT))
+
+
+def _urgency(pod: Manifest) -> tuple[bool, bool, bool, str]:
+    """Pods that hang come first, then those without a running container, and last those that are leaving."""
+    is_hung, name = objects.has_stopped_answering(pod), str(pod["metadata"]["name"])
+    return not is_hung, objects.is_leaving(pod), objects.is_running(pod), name
 
 
 def _name_and_node(pod: Manifest) -> str:

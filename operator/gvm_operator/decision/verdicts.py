@@ -22,6 +22,8 @@ FINISHED = "Finished"
 """Reason why a learner is not running: its processes have ended successfully, and its last report is being read."""
 SERVERS_UNREACHABLE = "ServersUnreachable"
 """Reason why the servers are not ready: the learner waits, because none of them answers."""
+NOT_ANSWERING = "NotAnswering"
+"""Reason why a role is not ready: a pod that has been ready fails its probe, as when a server's engine hangs."""
 
 
 def accepted_verdict(acceptance: Acceptance) -> ConditionState:
@@ -55,7 +57,11 @@ def ready_verdict(observed: Observed, job: GVMTrainingJob, condition: str, count
         return unmet(condition, "Starting", message)
     if problem := reasons.trouble(pods, observed.now) or uncreated:
         return troubled(condition, problem.reason, problem.message)
-    return unmet(condition, "Starting", message + _starting_nodes_text(pods))
+    if unready := reasons.unready_text(pods):
+        message += f"; {unready}"
+    if any(map(objects.has_stopped_answering, pods)):
+        return troubled(condition, NOT_ANSWERING, message)
+    return unmet(condition, "Starting", message)
 
 
 def _starting_nodes_text(pods: Sequence[Manifest]) -> str:
@@ -90,7 +96,11 @@ def unreachable_verdict(observed: Observed, learner: Gang) -> ConditionState | N
     host = urlsplit(waiting.target).hostname
     named = [pod for pod in observed.pods_of(names.ROLLOUT) if host and pod["status"].get("podIP") == host]
     target = f"pod {named[0]['metadata']['name']} ({waiting.target})" if named else waiting.target
-    message = one_line(f"{waiting.who} has been waiting for {target} since {since}: {waiting.cause}")
+    cause = waiting.cause
+    # The learner only knows that an address is missing, or does not answer. The pods show why.
+    if not any(map(objects.is_ready, named)) and (unready := reasons.unready_text(pods)):
+        target, cause = "a server", unready
+    message = one_line(f"{waiting.who} has been waiting for {target} since {since}: {cause}")
     return troubled(conditions.ROLLOUT_READY, SERVERS_UNREACHABLE, message)
 
 

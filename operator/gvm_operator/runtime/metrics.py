@@ -12,6 +12,7 @@ from gvm_api.status import COLLAPSED, TERMINAL, JobStatus, Phase
 from gvm_metrics.operator import OPERATOR
 from gvm_metrics.registry import Registry
 from gvm_operator.decision import conditions
+from gvm_operator.decision.health import lacks_servers
 from gvm_operator.decision.objects import time_of
 from gvm_operator.decision.observed import Manifest
 from gvm_operator.decision.reasons import SILENT
@@ -86,6 +87,7 @@ def _series(manifest: Manifest, status: JobStatus) -> Iterator[tuple[Series, flo
     yield ("gvm_job_eval_reward",), progress.eval_reward.mean if progress.eval_reward else None
     yield ("gvm_job_restarts",), status.restarts
     yield ("gvm_job_learner_silent",), any((each.reason, each.status) == (SILENT, "True") for each in status.conditions)
+    yield ("gvm_job_without_servers",), lacks_servers(status)
     yield ("gvm_job_collapsed",), any(each.reason == COLLAPSED for each in status.conditions)
     yield ("gvm_job_start_time_seconds",), _unix(status.start_time)
     yield ("gvm_job_completion_time_seconds",), _unix(status.completion_time)

@@ -125,6 +125,8 @@ CASES = (
         says="3",
     ),
     Case("GVMLearnerSilent", "frozen", series={job("gvm_job_learner_silent"): "0x10 1x20"}, at="20m", says="five"),
+    Case("GVMJobWithoutServers", "lost", series={job("gvm_job_without_servers"): "0x10 1x9"}, at="19m", says="five"),
+    Case("GVMJobWithoutServers", "replaced", series={job("gvm_job_without_servers"): "0x16 1x3 0x9"}, at="20m"),
     Case("GVMLearnerSilent", "briefly", series={job("gvm_job_learner_silent"): "0x18 1x1 0x9"}, at="20m"),
     Case("GVMLearnerRestarting", "once", series={job("gvm_job_restarts"): "3x20 4x60"}, at="50m"),
     Case("GVMLearnerRestarting", "often, but long ago", series={job("gvm_job_restarts"): "0x9 5x200"}, at="2h"),

@@ -21,6 +21,11 @@ OPEN = ("Open the training dashboard", url(TRAINING, job=True))
 """Link of a job's name in a table."""
 
 _WAITING = 'phase=~"Pending|Starting"'
+_TROUBLES = {
+    "gvm_job_collapsed": "collapsed",
+    "gvm_job_learner_silent": "silent",
+    "gvm_job_without_servers": "no server",
+}
 _GPUS = JOBS.newest("gvm_job_gpus", *EACH_JOB, "role")
 
 
@@ -158,18 +163,18 @@ def restarts() -> panels.Lines:
 
 
 def troubled() -> panels.Table:
-    """A table of the jobs whose model has collapsed, or whose learner is silent."""
+    """A table of the jobs whose model has collapsed, or whose learner is silent or has no server."""
     frame = Frame(
         "Jobs in trouble",
-        "Jobs whose model has collapsed, or whose learner has not reported for two minutes. `gvm status` says what to "
-        "do. Normal: none.",
+        "Jobs whose model has collapsed, whose learner has not reported for two minutes, or that train without a "
+        "ready server. `gvm status` says what to do. Normal: none.",
         "none",
         width=6,
-        none="none has collapsed or is silent",
+        none="no job is in trouble",
     )
     troubles = (
         f'label_replace({JOBS.newest(metric, *EACH_JOB)} == 1, "trouble", "{trouble}", "", "")'
-        for metric, trouble in (("gvm_job_collapsed", "collapsed"), ("gvm_job_learner_silent", "silent"))
+        for metric, trouble in _TROUBLES.items()
     )
     columns = {name: name for name in (*EACH_JOB, "trouble")}
     return column(rows(frame, Query(" or ".join(troubles)), columns=columns, drop=("Value",)), "job", link=OPEN)

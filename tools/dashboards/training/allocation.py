@@ -169,6 +169,7 @@ def _variance() -> tuple[panels.Lines, ...]:
                 "Variance of the gradient with the last allocation and with equal sample sizes at the same cost, as "
                 "expected and as measured. The measurement is a noisy estimate on its own scale.",
                 "sci",
+                none="only with gvm_paper",
                 width=12,
             ),
             Query(JOB.newest("gvm_predicted_variance"), "predicted"),
@@ -184,6 +185,7 @@ def _variance() -> tuple[panels.Lines, ...]:
                     "Variance of the gradient divided by that of equal sample sizes, each summed over 10 iterations. "
                     "Normal: at or below the line. It is not a saving of tokens.",
                     "none",
+                    none="only with gvm_paper",
                     width=12,
                 ),
                 Query(f"1 - {JOB.newest('gvm_variance_saved', 'kind')}", "{{kind}}"),

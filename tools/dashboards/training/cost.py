@@ -102,7 +102,8 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
                 "Idle share",
                 "Share of the last iteration in which a role was idle. Normal: low for the role with more GPUs. If "
                 "the servers are idle, use fewer of them or fewer updates per iteration. If the learner is idle, add "
-                "servers. Unused time also counts weight syncs, and servers that only decode a few stragglers.",
+                "servers. Both are idle while no server works. Unused time also counts weight syncs, and servers that "
+                "only decode a few stragglers.",
                 panels.SHARE,
                 width=16,
             ),
@@ -120,7 +121,7 @@ def _stages() -> tuple[panels.Lines, panels.States]:
             Frame(
                 "Time by stage",
                 "Share of time spent in each stage, over whole iterations. Normal: mostly main and train. If sync, "
-                "evaluate or checkpoint take long, do them less often.",
+                "evaluate or checkpoint take long, do them less often. Waiting for a lost server counts as other.",
                 panels.SHARE,
                 width=12,
                 height=9,

@@ -93,7 +93,7 @@ class Reporter:
         self._conclusion = self._unchanged = ""
         self._episode_fault = ""
         """Why episodes of the current iteration failed."""
-        self.stopwatch = Stopwatch()
+        self.stopwatch = Stopwatch(self.client.downtime.seconds)
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:

@@ -40,7 +40,9 @@ class RolloutClient:
         concurrency: most samples that one server draws at the same time. It gets fewer if its cache is too small.
             None: as many as the servers have places for, which `wait_until_ready` asks them.
         num_probes: how many of those places are left to probes.
-        timeout_seconds: time limit for one call, and for waiting until any server is available.
+        timeout_seconds: time limit for one call.
+        startup_seconds: how long a server may take to start. If none works, requests wait for both times together,
+            because a server that hangs is only replaced after a while.
         retries: how often a request is repeated after a server accepted it and then failed.
         stop_token_ids, stop_strings: see `Stop`.
         cool_down_seconds: how long a server is avoided after a failure. It doubles with each further failure.
@@ -62,6 +64,7 @@ class RolloutClient:
         concurrency: int | None,
         num_probes: int = 0,
         timeout_seconds: float,
+        startup_seconds: float = 0.0,
         retries: int,
         stop_token_ids: Sequence[int] = (),
         stop_strings: Sequence[str] = (),
@@ -80,14 +83,16 @@ class RolloutClient:
         self._before_use, self._on_stale = before_use, on_stale
         self._lack_weights = False
         most = concurrency or USUAL_CONCURRENCY
+        outage_seconds = timeout_seconds + startup_seconds
         self.dispatcher = Dispatcher(
             Names(urls, lookup_seconds=lookup_seconds),
-            Fleet(concurrency=most, cool_down_seconds=cool_down_seconds, outage_seconds=timeout_seconds),
+            Fleet(concurrency=most, cool_down_seconds=cool_down_seconds, outage_seconds=outage_seconds),
             timeout_seconds=timeout_seconds,
             on_stale=on_stale,
             spare_places=None if concurrency else num_probes,
         )
         self.usage = self.dispatcher.usage
+        self.downtime = self.dispatcher.downtime
         self.http = httpx2.AsyncClient(
             headers=env.authorization(),
             timeout=http_timeout(timeout_seconds),

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 
 import httpx2
 
@@ -12,6 +12,7 @@ from gvm_api.progress import Waiting
 from gvm_tasks.datatypes.completion import Completion
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.cache_room import CacheRoom
+from gvm_trainer.rollouts.downtime import Downtime
 from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
 from gvm_trainer.rollouts.servers import Fleet, Names, RolloutError, Server
 from gvm_trainer.rollouts.stream import CallDemand
@@ -39,6 +40,7 @@ class Dispatcher:
         self._timeout_seconds, self._on_stale = timeout_seconds, on_stale
         self._cache_room = CacheRoom(most=fleet.concurrency)
         self.usage = Usage(concurrency=fleet.concurrency)
+        self.downtime = Downtime()
         self._changed = asyncio.Event()
         """Set when a place becomes free, or when servers appear or disappear."""
         self.waiting: Waiting | None = None
@@ -152,7 +154,7 @@ class Dispatcher:
         """Wait until there are servers for a weight sync, and return their URLs.
 
         Raises:
-            RolloutError: there were none for `timeout_seconds`.
+            RolloutError: there were none for the fleet's `outage_seconds`.
         """
         await self.look_up()
         while not self.fleet.urls:
@@ -183,9 +185,10 @@ class Dispatcher:
             await self._wait_for_change(_waiter_name(url), url)
 
     def check_wait(self, url: str, seconds: float) -> None:
-        """Give up on one particular server. The fleet only notices when all of them fail."""
+        """Give up on one particular server. If no other works either, it has the time of an outage."""
         server = self.fleet.worst(url)
-        if server is not None and server.num_failures and seconds > self._timeout_seconds:
+        limit = self._timeout_seconds if self.fleet.is_healthy() else self.fleet.outage_seconds
+        if server is not None and server.num_failures and seconds > limit:
             raise RolloutError(
                 f"{_waiter_name(url)} has been waiting for rollout server {url} for {seconds:.0f} s; last error: "
                 f"{server.last_failure}"
@@ -195,7 +198,8 @@ class Dispatcher:
         seconds = self.fleet.seconds_to_wait(who=who, url=url)
         if not self.fleet.is_healthy(url):
             self._note_waiting(who, self.fleet.worst(url))
-        with suppress(TimeoutError):
+        counting = nullcontext() if self.fleet.is_healthy() else self.downtime.waiting()
+        with counting, suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
 

@@ -31,6 +31,7 @@ from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.stopwatch import STAGES
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.downtime import Downtime
 from gvm_trainer.rollouts.usage import Usage
 from gvm_trainer.run_state import RunState
 
@@ -69,6 +70,7 @@ class Listener:
 class Servers:
     num_servers = 1
     usage = Usage(concurrency=4)
+    downtime = Downtime()
     num_retries = 0
     waiting: Waiting | None = None
     heartbeat = SimpleNamespace(silent=None)

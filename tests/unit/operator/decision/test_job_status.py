@@ -264,7 +264,8 @@ def test_servers_stay_unreachable_while_a_replacement_pod_starts(make_job, make_
     others = [pod for pod in team if "rollout" not in pod["metadata"]["name"]]
     loading = make_pod("rollout", conditions=[{"type": "PodScheduled", "status": "True"}])
     status = live(make_job, *others, loading, progress=WORKING.model_copy(update={"waiting": WAITING}))
-    assert condition(status, "RolloutReady") == ("False", "ServersUnreachable", SAYS)
+    assert condition(status, "RolloutReady") == ("False", "ServersUnreachable", status.message)
+    assert status.message.endswith("since 2026-03-02T12:00:00Z: pod a-rollout-x is starting")
     assert status.role("rollout").summary == "0/1"
 
 
@@ -329,7 +330,7 @@ def test_evicted_server_is_ignored_once_its_replacement_was_ready(make_job, make
     for pod in (*team, starting):
         pod["metadata"]["creationTimestamp"] = "2020-01-01T00:01:00Z"
     status = live(make_job, *team, evicted, starting, rollout={"replicas": 2})
-    assert condition(status, "RolloutReady") == ("False", "Starting", "1/2 pods are ready")
+    assert condition(status, "RolloutReady") == ("False", "Starting", "1/2 pods are ready; pod new is starting")
     others = [pod for pod in team if "rollout" not in pod["metadata"]["name"]]
     status = live(make_job, *others, evicted, starting, rollout={"replicas": 2})
     assert condition(status, "RolloutReady")[1] == "Evicted"

@@ -337,3 +337,27 @@ def test_a_server_that_is_not_listed_cannot_be_asked_by_its_url() -> None:
 
 def test_connect_timeout_is_at_most_five_seconds() -> None:
     assert (http_timeout(600.0).connect, http_timeout(600.0).read, http_timeout(1.0).connect) == (5.0, 600.0, 1.0)
+
+
+def test_a_server_may_take_its_time_to_start_and_the_wait_is_counted() -> None:
+    names, requests = NameService(), requests_for("p", 8)
+
+    async def run() -> list[Completion]:
+        async with follow(Servers(), names, timeout_seconds=0.01, startup_seconds=600) as client:
+            drawing = asyncio.create_task(collect(client, requests))
+            await until(lambda: client.downtime.seconds() > 1.2 or drawing.done())  # the limit is checked every second
+            names.addresses.append(NEW)
+            return await drawing
+
+    assert_each_once(run_with(names, run), requests)
+
+
+def test_waiting_for_a_place_at_a_working_server_is_no_downtime() -> None:
+    names = NameService(OLD)
+
+    async def run() -> float:
+        async with follow(Servers(), names) as client:
+            await collect(client, requests_for("p", 80))
+            return client.downtime.seconds()
+
+    assert run_with(names, run) == 0
