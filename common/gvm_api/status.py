@@ -346,7 +346,11 @@ class JobStatus(Contract):
     """Set if the operator uses Kueue."""
 
     converted_fields: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
-    """Retired settings that an earlier release accepted, and that are converted."""
+    """Settings that an earlier release accepted or filled in, and that are converted."""
+
+    spec_differs: bool = Field(default=False, exclude_if=lambda differs: not differs)
+    """True while the job may run with other values than its spec states, because they are refused or converted. The
+    API server then leaves it to the operator to judge edits."""
 
     lost_fields: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
     """Fields that the job has lost in a rollback of the operator."""

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import yaml
 from bad_values import wrong_documents
-from job_cases import BAD, FROZEN, GOOD_CHANGES, MUTABLE_VALUES, RUNNING, STARTED, job_with
+from job_cases import BAD, FROZEN, GOOD_CHANGES, MUTABLE_VALUES, STARTED, WRITTEN_OUT, job_with
 from kubernetes import client
 
 from gvm_operator.clients.cluster import connect
@@ -74,8 +74,8 @@ def test_validation_rules_admit_good_jobs_and_reject_bad_ones(create: Refuse) ->
 def test_only_mutable_fields_of_a_running_job_can_change(bench: Any) -> None:
     api = client.CustomObjectsApi(connect())
     place = (GROUP, VERSION, bench.namespace, PLURAL)
-    api.create_namespaced_custom_object(*place, RUNNING)
-    name = RUNNING["metadata"]["name"]
+    api.create_namespaced_custom_object(*place, WRITTEN_OUT)
+    name = WRITTEN_OUT["metadata"]["name"]
     api.patch_namespaced_custom_object_status(*place, name, {"status": STARTED})
     stored = api.get_namespaced_custom_object(*place, name)
 

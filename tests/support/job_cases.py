@@ -476,7 +476,6 @@ STARTED = {"phase": "Running", "startTime": "2026-01-01T00:00:00Z"}
 RUNNING = job_with(
     {
         "status": STARTED,
-        # The API server can only compare a field with a derived default if the job states it.
         "spec/algorithm": {
             "name": "raftpp",
             "baseline": "group",
@@ -498,6 +497,36 @@ RUNNING = job_with(
         "spec/evaluation/datasets": [{"name": "a", "path": "x"}, {"name": "b", "path": "x"}],
     }
 )
+WRITTEN_OUT = job_with(
+    {
+        "spec/model/revision": "v1",
+        "spec/dataset/shuffle": True,
+        "spec/reward/parts": [{"name": "a", "weight": 1, "arguments": {}}],
+        "spec/reward/arguments": {},
+        "spec/reward/workers": 2,
+        "spec/allocation/gradNorm/source": "lagged",
+        "spec/weightSync/backend": "http",
+        "spec/evaluation/everyIterations": 5,
+        "spec/rollout": {
+            **{"colocate": False, "maxResponseTokens": 64, "sharedMemory": "8Gi", "temperature": 1.0, "topP": 1.0},
+            **{"stop": [], "stopTokenIds": [], "concurrency": 8, "requestTimeoutSeconds": 8, "requestRetries": 8},
+        },
+        "spec/allocator/requestTimeoutSeconds": 8,
+        "spec/learner": {
+            **RUNNING["spec"]["learner"],
+            **{"replicas": 1, "processesPerNode": 1, "weightDecay": 0.0, "maxGradNorm": 1.0, "zeroStage": 2},
+            **{"collectiveTimeoutSeconds": 8, "learningRateSchedule": "constant", "adamBetas": [0.9, 0.99]},
+            **{"compile": False, "reduceOncePerUpdate": False, "offload": "none", "deepspeed": {}},
+            **{"sharedMemory": "8Gi", "stopOnCollapse": False},
+        },
+        "spec/storage": {
+            **{"size": "8Gi", "accessModes": ["ReadWriteMany"], "checkpointEveryIterations": 5, "keepLast": 2},
+            **{"keepBest": True, "saveSamples": True},
+        },
+    },
+    RUNNING,
+)
+"""It states each field of `FROZEN` that would keep its run's value, so that the API server can compare it."""
 POD_CHANGES: Changes = {
     "image": "other:1",
     "imagePullPolicy": "Never",
@@ -564,22 +593,26 @@ FROZEN_FIELDS: dict[str, Changes] = {
     },
 }
 FROZEN: list[tuple[str, Any, str]] = [
-    *((f"spec/{s}/{f}", value, f"spec.{s}.{f}") for s, fields in FROZEN_FIELDS.items() for f, value in fields.items()),
+    *(
+        (f"spec/{section}/{name}", value, f"spec.{'*' if name in POD_CHANGES else section}.{name}")
+        for section, fields in FROZEN_FIELDS.items()
+        for name, value in fields.items()
+    ),
     ("spec/model/path", "other", "spec.model"),
     ("spec/model/revision", "v2", "spec.model"),
     ("spec/dataset/shuffle", False, "spec.dataset"),
     ("spec/reward/workers", 7, "spec.reward.workers"),
     ("spec/reward/parts", [{"name": "a", "weight": 2}], "spec.reward.parts[].weight"),
-    ("spec/reward/parts", [{"name": "a", "arguments": {"a": 1}}], "spec.reward.parts[].arguments"),
-    ("spec/reward/parts", [{"name": "a", "timeoutSeconds": 7}], "spec.reward.parts[].timeoutSeconds"),
+    ("spec/reward/parts", [{"name": "a", "arguments": {"a": 1}}], "spec.reward.arguments (or a part's)"),
+    ("spec/reward/parts", [{"name": "a", "timeoutSeconds": 7}], "spec.reward.timeoutSeconds (or a part's)"),
     ("spec/reward/parts", [{"name": "b"}], "spec.reward.parts[].name"),
-    ("spec/reward/arguments", {"a": 1}, "spec.reward.arguments"),
+    ("spec/reward/arguments", {"a": 1}, "spec.reward.arguments (or a part's)"),
     ("spec/algorithm/clipLow", 0.1, "spec.algorithm.clipLow"),
     ("spec/algorithm/teacher", {"path": "t"}, "spec.algorithm.teacher"),
     ("spec/allocation/gradNorm/source", "current", "spec.allocation"),
     ("spec/weightSync/backend", "filesystem", "spec.weightSync.backend"),
     ("spec/evaluation/everyIterations", 7, "spec.evaluation"),
-    ("spec/evaluation/datasets", RUNNING["spec"]["evaluation"]["datasets"][::-1], "spec.evaluation.datasets"),
+    ("spec/evaluation/datasets", RUNNING["spec"]["evaluation"]["datasets"][::-1], "spec.evaluation"),
     ("spec/environment", {"class": "tools:Calculator"}, "spec.environment"),
     ("spec/sft", {"steps": 1}, "spec.sft"),
     ("spec/code", {"configMap": "task"}, "spec.code"),

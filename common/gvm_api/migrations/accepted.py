@@ -4,21 +4,24 @@ from typing import Any
 
 from gvm_api.base import Manifest
 from gvm_api.errors import InvalidJobError, SpecError
-from gvm_api.migrations import first_release, new_jobs
+from gvm_api.migrations import filled_in, first_release, new_jobs
 from gvm_api.migrations.continuing import continuing
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 
 
 def converted_fields(job: Manifest, status: JobStatus, *, has_job_file: bool) -> tuple[str, ...]:
-    """The fields that a new job could not have, but this stored one may.
+    """The fields that a new job could not have, or would not have been given, but this stored one may.
 
     The status has to remember them. Nothing else tells a suspended job that is resumed from one that is given such a
-    field by an edit.
+    field by an edit. After the start, it also remembers those that an edit has removed, so that this can be undone.
     """
     fields = (error.field for error in _outdated(job.get("spec")))
     is_as_accepted = _is_as_accepted(job, status, has_job_file=has_job_file)
-    return tuple(field for field in fields if is_as_accepted or field in status.converted_fields)
+    outdated = [field for field in fields if is_as_accepted or field in status.converted_fields]
+    if status.start_time:
+        return tuple(dict.fromkeys([*status.converted_fields, *outdated]))
+    return (*outdated, *filled_in.unwritten_fields(job))
 
 
 def converted(manifest: Manifest, fields: tuple[str, ...], started: GVMTrainingJob | None) -> Manifest:
@@ -29,7 +32,7 @@ def converted(manifest: Manifest, fields: tuple[str, ...], started: GVMTrainingJ
     """
     if refusals := [error.problem for error in _outdated(manifest.get("spec")) if error.field not in fields]:
         raise InvalidJobError(refusals)
-    return continuing(manifest, started)
+    return continuing(filled_in.without_former_defaults(manifest, fields), started)
 
 
 def _outdated(spec: Any) -> list[SpecError]:

@@ -60,8 +60,8 @@ class RolloutSpec(PodSpec):
 
     request_timeout_seconds: Pods[Annotated[float, Field(gt=0)]] = 600.0
     """Seconds in which a server generates nothing, after which its unfinished samples are requested from another
-    server, but at least 0.1 s for each of maxResponseTokens. Also how long to wait while no server answers at all.
-    Raise it for models that take longer to load."""
+    server, but at least 0.1 s for each of maxResponseTokens. If no server works, the learner waits for this time plus
+    runPolicy.startupDeadlineSeconds."""
 
     request_retries: Pods[Annotated[int, Field(ge=0)]] = 3
     """How many times a request is retried after a server accepted it and then failed."""

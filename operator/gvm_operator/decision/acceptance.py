@@ -2,8 +2,8 @@
 
 A job keeps the spec with which it was started, except for what `gvm_api.job_file.changes` allows.
 
-Pure. The CRD checks most of this on admission, but the cluster may be too old for its rules, or the job may be older
-than the rules.
+Pure. The CRD checks much of this on admission, but it cannot judge a field that an edit adds, because only the operator
+knows the run's values. Also, the cluster may be too old for its rules, or the job may be older than the rules.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -17,15 +17,17 @@ from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.migrations.accepted import converted, converted_fields
-from gvm_api.paths import with_value
+from gvm_api.migrations.filled_in import was_filled_in
+from gvm_api.paths import is_stated, with_value
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.defaults import DERIVED
+from gvm_api.status import TERMINAL
 from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import unknown_keys
-from gvm_operator.decision import dropped_keys, kept_claim, migrations
+from gvm_operator.decision import conditions, dropped_keys, kept_claim, migrations
 from gvm_operator.decision.observed import CLAIM, Manifest, Observed
 
 VALID = "the spec is valid"
@@ -61,6 +63,8 @@ def is_managed(job: Manifest) -> bool:
 def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Acceptance:
     """Check the job's spec against the models, and against the one with which it was started."""
     started = started_job(observed)
+    if started is None and (refusal := _standing_refusal(observed)):
+        return refusal
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
@@ -89,6 +93,21 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         job = with_value(job, "spec.storage.claimRetentionPolicy", retention)
     refusal = _misfit(job, wanted, None) if started is None else _refusal_of_changes(observed, job, started)
     return refusal or _accept_with_warnings(observed, job, manifest, written=wanted)
+
+
+def _standing_refusal(observed: Observed) -> Acceptance | None:
+    """A change stays refused if the job file is lost, with which it was compared. Only another edit lifts that."""
+    accepted = conditions.find(observed.status.conditions, conditions.ACCEPTED)
+    if accepted is None or accepted.reason != IMMUTABLE_FIELD or observed.status.phase in TERMINAL:
+        return None
+    if accepted.observed_generation != observed.job["metadata"].get("generation"):
+        return None
+    return Acceptance(job=None, reason=IMMUTABLE_FIELD, message=accepted.message)
+
+
+def spec_differs(observed: Observed, acceptance: Acceptance) -> bool:
+    """The job's `status.specDiffers`."""
+    return acceptance.reason in (IMMUTABLE_FIELD, INVALID_SPEC) or bool(fields_to_convert(observed))
 
 
 def _invalid(instead: GVMTrainingJob | None, problems: Iterable[SpecProblem]) -> Acceptance:
@@ -170,6 +189,7 @@ def _accept_with_warnings(
     observed: Observed, job: GVMTrainingJob, manifest: Manifest, *, written: GVMTrainingJob
 ) -> Acceptance:
     warnings = migrations.conversion_warnings(manifest, job)
+    warnings += migrations.former_default_warnings(manifest, job)
     warnings += [dropped_keys.problem(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += _kept_warnings(written, job)
     warnings += kept_claim.unapplied_settings(observed, job)
@@ -178,10 +198,12 @@ def _accept_with_warnings(
 
 
 def _kept_warnings(written: GVMTrainingJob, job: GVMTrainingJob) -> Iterator[SpecProblem]:
-    """Whoever removes a field may expect its fixed default. Derived ones also differ after an upgrade."""
+    """Whoever removes a field may expect its default. A derived one that was never stated may differ for any reason."""
     for change in resolution.kept_settings(written, job):
         path = change.field.removeprefix("spec.")
-        if not any(f"{path}.".startswith(f"{derived}.") for derived in DERIVED):
+        is_derived = any(f"{path}.".startswith(f"{derived}.") for derived in DERIVED)
+        was_stated = path in DERIVED and is_stated(job.spec, path) and not was_filled_in(job.spec)
+        if was_stated or not is_derived:
             yield SpecProblem(change.field, f"is unset, so it keeps the run's value ({change.values})")
 
 

@@ -182,6 +182,14 @@ def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:
     )
 
 
+def with_late_edit(observed: Observed, acceptance: Acceptance) -> JobStatus:
+    """The status of a finished job, with the verdict on its spec if that has been edited since the last one."""
+    accepted = conditions.find(observed.status.conditions, conditions.ACCEPTED)
+    if accepted is None or accepted.observed_generation in (None, observed.job["metadata"].get("generation")):
+        return observed.status
+    return _update_status(observed, [accepted_verdict(acceptance)])
+
+
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
     report = observed.report_of(observed.attempt)

@@ -5,7 +5,9 @@ from dataclasses import replace
 from gvm_api import env
 from gvm_api.errors import SpecProblem
 from gvm_api.migrations.continuing import successions
+from gvm_api.migrations.filled_in import LEFT_TO_THE_RUN
 from gvm_api.migrations.retired import found_at
+from gvm_api.paths import value_at
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.decision.dropped_keys import last_applied
 from gvm_operator.decision.observed import Manifest, Observed
@@ -23,6 +25,15 @@ def conversion_warnings(manifest: Manifest, job: GVMTrainingJob) -> list[SpecPro
     """The `successions` of a job in a cluster, whose running learner an upgrade does not replace."""
     unless = "unless its learner is still of an earlier release"
     return [replace(each, reason=f"{each.reason}, {unless}") for each in successions(manifest, job)]
+
+
+def former_default_warnings(manifest: Manifest, job: GVMTrainingJob) -> list[SpecProblem]:
+    """A warning for each value that the stored job shows, but runs without, because its author has not written it."""
+    return [
+        SpecProblem(field, f"{value} was filled in by an earlier release, so the run finds this value itself")
+        for field, value in LEFT_TO_THE_RUN.items()
+        if found_at(manifest, field) == value and value_at(job, field) is None
+    ]
 
 
 def is_deletion_filled_in(observed: Observed) -> bool:

@@ -29,6 +29,7 @@ from gvm_operator.decision.acceptance import (
     Acceptance,
     accept,
     fields_to_convert,
+    spec_differs,
     with_placement_warnings,
 )
 from gvm_operator.decision.actions import ReconcileResult
@@ -61,7 +62,11 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     status = with_health(observed, decision.status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = job_status.with_images(status, job, operator.images)
-    remembered = {"claim_retention": kept_claim.retention(observed), "converted_fields": fields_to_convert(observed)}
+    remembered = {
+        "claim_retention": kept_claim.retention(observed),
+        "converted_fields": fields_to_convert(observed),
+        "spec_differs": bool(status.start_time) and spec_differs(observed, acceptance),
+    }
     status = status.model_copy(update=remembered)
     retaining = kept_claim.owner_update(observed, job, operator)
     retaining += kept_claim.note_update(observed, job) if job is not None else []
@@ -78,7 +83,8 @@ def _decide(
     if is_leaving(observed.job):
         return _while_deleted(observed, acceptance), None
     if observed.status.phase in TERMINAL:
-        return stopping.after_the_end(observed, acceptance.job), None
+        judged = replace(observed, status=job_status.with_late_edit(observed, acceptance))
+        return stopping.after_the_end(judged, acceptance.job), None
     if refusal := _refusal(observed, acceptance, operator):
         return stopping.refuse(observed, refusal), None
     acceptance, request = admission.enter(observed, acceptance, operator)

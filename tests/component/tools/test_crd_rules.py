@@ -18,16 +18,26 @@ from job_cases import (
     MUTABLE_VALUES,
     RETIRED_SPECS,
     RUNNING,
+    WRITTEN_OUT,
     Changes,
     job_with,
 )
 from tools.crd.defaults import stand_ins
 from tools.crd.immutability import fields as declared_fields
+from tools.crd.immutability import rule_names
 
 from gvm_api.job_file.changes import WHILE_SUSPENDED
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.paths import is_stated, section_at
-from gvm_api.spec.defaults import DERIVED, unset
+from gvm_api.spec.defaults import DERIVED
+
+NAMES = rule_names()
+
+
+def changes_refused(api_server: Any, new: dict[str, Any], old: dict[str, Any]) -> list[str]:
+    """The names in the messages of the rules that refuse a change."""
+    refusals = api_server.admit(new, old)
+    return [refusal.message.partition(" cannot be changed")[0] for refusal in refusals if "oldSelf" in refusal.rule]
 
 
 @pytest.mark.parametrize("path", GOOD, ids=[path.name for path in GOOD])
@@ -59,18 +69,20 @@ def test_what_the_models_refuse_is_refused_by_the_rule_that_mirrors_the_check(
 def test_immutable_field_cannot_change_after_the_job_starts(
     api_server: Any, where: str, value: Any, names: str
 ) -> None:
-    changed = job_with({where: value}, RUNNING)
-
-    def changes_refused(new: dict[str, Any], old: dict[str, Any]) -> list[str]:
-        return [refusal.message.split()[0] for refusal in api_server.admit(new, old) if "oldSelf" in refusal.rule]
-
-    assert names in changes_refused(changed, RUNNING)
-    keeps_its_record = where.removeprefix("spec/").replace("/", ".") in unset(validate_job(RUNNING).spec)
-    assert (names in changes_refused(RUNNING, changed)) != keeps_its_record
+    changed = job_with({where: value}, WRITTEN_OUT)
+    assert names in changes_refused(api_server, changed, WRITTEN_OUT)
+    assert names in changes_refused(api_server, WRITTEN_OUT, changed)
     for status in (None, {"phase": "Pending"}):
-        assert changes_refused({**changed, "status": status}, {**RUNNING, "status": status}) == []
-    may_change = names in [path for path, affects in declared_fields() if affects <= WHILE_SUSPENDED]
-    assert (names not in changes_refused(changed, job_with({"spec/suspend": True}, RUNNING))) == may_change
+        assert changes_refused(api_server, {**changed, "status": status}, {**WRITTEN_OUT, "status": status}) == []
+    may_change = names in [NAMES[path] for path, affects in declared_fields() if affects <= WHILE_SUSPENDED]
+    suspended = job_with({"spec/suspend": True}, WRITTEN_OUT)
+    assert (names not in changes_refused(api_server, changed, suspended)) == may_change
+
+
+def test_while_the_stored_spec_is_not_the_run_s_only_the_controller_is_fixed(api_server: Any) -> None:
+    stored = job_with({"status/specDiffers": True}, RUNNING)
+    changed = job_with({"spec/learner/learningRate": 0.5, "spec/managedBy": "kueue.x-k8s.io/multikueue"}, stored)
+    assert changes_refused(api_server, changed, stored) == ["spec.managedBy"]
 
 
 @pytest.mark.parametrize("where", MUTABLE_VALUES)
@@ -109,16 +121,25 @@ def test_each_field_that_may_not_change_at_any_time_has_a_rule_that_notices_a_ch
     nodes = dict(api_server.nodes())
     examples = {"string": "other", "integer": 7, "number": 1.5, "array": ["a:b"], "object": {"a": "b"}}
     special = {"clipLow": 0.5, "class": "a:c", "agent": "a:c", "replay": {"maxAge": 7}, "ignore": ["case"]}
+    special["models"] = {"judge": "external"}
     sections = ("spec.reward.", "spec.environment.", "spec.algorithm.", "spec.weightSync.")  # FROZEN has the others
+    others = {"string": "former", "integer": 8, "number": 2.5, "array": [], "object": {}}
+    special_others = {"class": "a:d", "agent": "a:d", "replay": {"maxAge": 8}}
+
+    def with_field(path: str, value: Any) -> dict[str, Any]:
+        if "[]" in path:
+            return job_with({"spec/reward/parts": [{"name": "a", path.rpartition(".")[2]: value}]}, old)
+        return job_with({path.replace(".", "/"): value}, old)
+
     for path in (path for path, _ in declared_fields() if path.startswith(sections)):
         node, name = nodes[path], path.rpartition(".")[2]
         default = stand_ins().get(path)
         choices = node.get("enum") or [special.get(name) or examples.get(node["type"], not default)]
         value = next(each for each in reversed(choices) if each != default)
-        change = (
-            {"spec/reward/parts": [{"name": "a", name: value}]} if "[]" in path else {path.replace(".", "/"): value}
-        )
-        assert path in [refusal.message.split()[0] for refusal in api_server.admit(job_with(change, old), old)]
+        other = choices[0] if len(choices) > 1 and choices[0] != value else others.get(node["type"], not value)
+        other = default if default is not None else special_others.get(name, other)
+        before, after = (with_field(path, each) for each in (other, value))
+        assert NAMES[path] in changes_refused(api_server, after, before), path
 
 
 def test_no_rule_is_dead(api_server: Any) -> None:

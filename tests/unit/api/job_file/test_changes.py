@@ -20,11 +20,12 @@ from gvm_operator.decision.acceptance import accept
 from gvm_operator.decision.observed import Observed
 from gvm_trainer.checkpoints.identity import Identity
 
-JUDGE = {"name": "judge", "type": "http", "url": "http://judge:8000/score"}
+JUDGE = {"name": "judge", "type": "http", "url": "http://judge:8000/score", "weight": 1}
 BEFORE = job_with(
     {
         "status": STARTED,
-        "spec/reward": {"acceptBy": "judge", "parts": [JUDGE, {"name": "format"}]},
+        "spec/reward": {"acceptBy": "judge", "parts": [JUDGE, {"name": "format"}], "timeoutSeconds": 9},
+        "spec/weightSync/backend": "http",
         "spec/algorithm": {"name": "grpo", "teacher": {"url": "http://teacher:8000"}},
         "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 8},
         "spec/rollout/colocate": True,
