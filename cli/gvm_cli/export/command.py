@@ -13,7 +13,7 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.job import POLICY_PATH
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import Base, check_base, find_base
-from gvm_cli.export.serve_command import serve_command
+from gvm_cli.export.serve_command import prepare_for_episodes
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
@@ -145,6 +145,7 @@ def _write(
             notes.append(missing_base := _missing_base_note(job.metadata.name, copy))
             warn([missing_base])
         name = repository or directory.resolve().name
+        serving = prepare_for_episodes(folder, job.spec, base, name=name)
         program = snippet(folder, job.spec, name=name, inputs=inputs)
         text = card.model_card(
             run,
@@ -156,7 +157,7 @@ def _write(
             form=form,
             notes=notes,
             program=program,
-            serving=serve_command(folder, job.spec, base, name=name),
+            serving=serving,
             switches=history.switches,
         )
         (folder / "README.md").write_text(text, encoding="utf-8")

@@ -11,6 +11,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.values import SERVED_RANKS
 from gvm_cli.export.base import Base
+from gvm_cli.export.served_template import adapt_template
 from gvm_cli.export.serving import sampling_of
 from gvm_host.model_folder import is_adapter, read_adapter_config
 
@@ -32,8 +33,11 @@ class ServeCommand(NamedTuple):
     """What the command cannot do, in sentences."""
 
 
-def serve_command(folder: Path, spec: JobSpec, base: Base, *, name: str) -> ServeCommand | None:
-    """The command for the model in `folder`, which users load as `name`. None for a job without episodes."""
+def prepare_for_episodes(folder: Path, spec: JobSpec, base: Base, *, name: str) -> ServeCommand | None:
+    """Adapt the template in `folder`, and return the command for the model that users load as `name`.
+
+    None for a job without episodes.
+    """
     if spec.environment is None:
         return None
     names = _served_names(spec.environment)
@@ -49,6 +53,7 @@ def serve_command(folder: Path, spec: JobSpec, base: Base, *, name: str) -> Serv
             f"The command lacks the parsers of calls and reasoning, as {error.name} was missing for the export."
         )
     else:
+        adapt_template(folder, turn_format)
         options += _parser_options(turn_format)
         notes += _parser_notes(turn_format)
         if turn_format.reasoning_parser and turn_format.is_reasoning_off:

@@ -3,10 +3,15 @@
 import json
 import shlex
 
-from scripted_episodes import spec_with, tokenizer_with
+import pytest
+from scripted_episodes import call, spec_with, tokenizer_with
+from transformers import AutoTokenizer
+from vllm.entrypoints.openai.chat_completion.protocol import ChatCompletionRequest
+from vllm.parser.parser_manager import ParserManager
 
 from gvm_cli.export.base import Base
-from gvm_cli.export.serve_command import serve_command
+from gvm_cli.export.serve_command import prepare_for_episodes
+from gvm_tasks.environments.chat_format import ChatFormat
 
 ON_HUB = Base(path="org/base", revision="abc", is_on_hub=True)
 AGENT = {"agent": "own:run"}
@@ -15,7 +20,7 @@ AGENT = {"agent": "own:run"}
 def options_of(folder, template, environment=AGENT, base=ON_HUB, **model):
     tokenizer_with(template).save_pretrained(folder)
     spec = spec_with(environment, model={"path": "policy", **model})
-    command = serve_command(folder, spec, base, name="my model")
+    command = prepare_for_episodes(folder, spec, base, name="my model")
     lines = [shlex.split(line) for line in command.text.split(" \\\n")]
     return {first: values for first, *values in lines}, " ".join(command.notes)
 
@@ -57,3 +62,39 @@ def test_an_adapter_is_served_on_its_base_with_its_own_tokenizer_and_no_director
     assert (options["--lora-modules"], options["--enable-lora"]) == (["policy=my model"], ["--max-lora-rank", "32"])
     options, _ = options_of(tmp_path, "qwen2_5", base=Base(path="/home/me/base", revision=None, is_on_hub=False))
     assert options["vllm"] == ["serve", "base"]
+
+
+TOOLS = [{"type": "function", "function": {"name": "f", "parameters": {"type": "object", "properties": {}}}}]
+GO = {"role": "user", "content": "Go."}
+
+
+@pytest.mark.parametrize(
+    ("template", "reasoning", "written_call"),
+    [
+        ("qwen2_5", "", call("f")),
+        ("qwen3", "<think>\nHm.\n</think>\n\n", call("f")),
+        ("qwen3_5_think", "Hm.\n</think>\n\n", "<tool_call>\n<function=f>\n</function>\n</tool_call>"),
+    ],
+)
+def test_a_turn_that_vllm_has_parsed_comes_back_as_the_prompt_of_training(tmp_path, template, reasoning, written_call):
+    spec, tokenizer = spec_with(AGENT), tokenizer_with(template)
+    chat = ChatFormat(spec, tokenizer)
+    tokenizer.save_pretrained(tmp_path)
+    for _ in range(2):  # as after training the exported model further
+        prepare_for_episodes(tmp_path, spec, ON_HUB, name="model")
+    exported = AutoTokenizer.from_pretrained(tmp_path)
+    parser = ParserManager.get_parser(*chat.turn_format[2:4], enable_auto_tools=True)
+    request = ChatCompletionRequest(model="policy", messages=[GO], tools=TOOLS, tool_choice="auto")
+
+    for reply in (written_call, f"So.\n{written_call}", f"So.\n\n{written_call}", "It is 7.", " It is 7.\n"):
+        token_ids = tokenizer.encode(reasoning + reply + tokenizer.eos_token)
+        trained = chat.read(token_ids, after=chat.text_of([GO], TOOLS, {}), tools=TOOLS)
+        thoughts, content, _ = parser(tokenizer, request.tools).parse(
+            reasoning + reply, request, enable_auto_tools=True
+        )
+        served = trained | {"content": content or ""} | ({"reasoning_content": thoughts} if thoughts else {})
+        following = {"role": "tool" if "tool_calls" in trained else "user", "content": "More."}
+        for dropped in ("", "reasoning_content"):
+            one, other = ([GO, {k: v for k, v in m.items() if k != dropped}, following] for m in (trained, served))
+            prompt = exported.apply_chat_template(other, tools=TOOLS, add_generation_prompt=True, tokenize=False)
+            assert prompt == chat.text_of(one, TOOLS, {})
