@@ -16,6 +16,7 @@ from gvm_checks.dry_run.rendered import shown_prompt
 from gvm_checks.dry_run.tokenizer import Tokenizer
 from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.datatypes.constraint import Constraint
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
 from gvm_tasks.environments.startup import start_workers
@@ -166,13 +167,15 @@ class _Script:
     max_tokens: int
     read: ModelInput = ()
 
-    async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
+    async def __call__(
+        self, token_ids: ModelInput, seed: int, max_tokens: int | None = None, constraint: Constraint | None = None
+    ) -> Completion:
         self.read = self.read or token_ids
         ending = [] if self.tokenizer.eos_token_id is None else [self.tokenizer.eos_token_id]
         whole = [*self.tokenizer.encode(self.text, add_special_tokens=False), *ending]
         written = whole[: max_tokens or self.max_tokens]
         return Completion(
-            request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens),
+            request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, constraint=constraint),
             token_ids=np.array(written, np.int32),
             logprobs=np.zeros(len(written), np.float32),
             finish_reason="stop" if written == whole else "length",

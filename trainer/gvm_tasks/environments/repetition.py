@@ -7,6 +7,7 @@ from copy import copy
 from functools import partial
 
 from gvm_tasks.datatypes.completion import Completion
+from gvm_tasks.datatypes.constraint import Constraint
 from gvm_tasks.environments.base import Generate
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.images.placement import ModelInput
@@ -116,14 +117,16 @@ class _KeptTurns:
         self._by_seed: dict[int, tuple[int, Completion]] = {}
         self.has_run_out = False
 
-    async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
-        request, kept = hash((token_ids, max_tokens)), self._by_seed.get(seed)
+    async def __call__(
+        self, token_ids: ModelInput, seed: int, max_tokens: int | None = None, constraint: Constraint | None = None
+    ) -> Completion:
+        request, kept = hash((token_ids, max_tokens, constraint)), self._by_seed.get(seed)
         if kept is not None and (kept[0] == request or self._generate is None):
             return kept[1]
         if self._generate is None:
             self.has_run_out = True
             raise CallError("asked for a turn that the episode did not have before")
-        completion = await self._generate(token_ids, seed, max_tokens)
+        completion = await self._generate(token_ids, seed, max_tokens, constraint)
         self._by_seed[seed] = (request, completion)
         return completion
 
