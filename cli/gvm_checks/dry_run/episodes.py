@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
-from gvm_api.errors import SpecProblem
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_checks.dry_run.findings import STEP_SECONDS, Note, Request, Say, load_failure, not_installed_warning
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.rendered import shown_prompt
@@ -129,7 +129,11 @@ async def _play_episodes(
         attempts: list[Attempt] = []
         for example, response, kind in ((row, *pair) for row in examples for pair in replies(row).items()):
             policy = _Script(tokenizer, writer.continuation(example.prompt, response), spec.rollout.max_response_tokens)
-            rollout = await environment.rollout(example.prompt, policy, seed=0)
+            try:
+                rollout = await environment.rollout(example.prompt, policy, seed=0)
+            except InvalidInputError as error:
+                say(error)
+                return None
             if policy.read and not attempts:
                 say(shown_prompt(example.where, policy.read, tokenizer))
             if not rollout.is_judged:

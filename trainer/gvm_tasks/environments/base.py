@@ -56,7 +56,7 @@ class Environment(Protocol):
 
 
 def with_verdict(rollout: Rollout, verdict: Verdict) -> Rollout:
-    """The rollout with its verdict."""
+    """The rollout with its verdict. An episode keeps the scores that its agent has named."""
     return replace(
         rollout,
         frame=rollout.frame._replace(trl_text=None, trl_message=None),
@@ -64,6 +64,6 @@ def with_verdict(rollout: Rollout, verdict: Verdict) -> Rollout:
         outcome=verdict.outcome,
         message=verdict.message,
         is_at_fault=verdict.is_at_fault,
-        reward_parts=verdict.parts,
+        reward_parts={**verdict.parts, **rollout.reward_parts} if rollout.episode else verdict.parts,
         reward_metrics=verdict.metrics,
     )

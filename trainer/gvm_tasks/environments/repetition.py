@@ -1,6 +1,7 @@
 """Repeats an episode whose tool or agent met an outage, with the turns that the policy has already taken."""
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext
 from copy import copy
@@ -9,6 +10,7 @@ from functools import partial
 from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.datatypes.constraint import Constraint
 from gvm_tasks.environments.base import Generate
+from gvm_tasks.environments.blame import AgentError
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.workers.outages import Service
@@ -17,6 +19,9 @@ from gvm_tasks.workers.text import CallError
 
 type Play = Callable[[int, Generate], Awaitable[Recorder]]
 """Plays one prompt with a seed."""
+
+_PROBE_EVERY = 64
+"""Of an agent's exceptions of one class, the first and then one in so many are checked for an outage."""
 
 
 class Repeater:
@@ -29,6 +34,10 @@ class Repeater:
         self._by_name: dict[str, Service] = {}
         self._controls: dict[str, tuple[int, _KeptTurns]] = {}
         """By the name of a tool: the seed and the turns of the last episode in which it has worked."""
+        self._num_raised: Counter[object] = Counter()
+        """By class: the agent's exceptions since the last outage."""
+        self._probing = asyncio.Lock()
+        self._num_outages = 0
 
     async def play(self, play: Play, seed: int, generate: Generate, *, is_urgent: bool = False) -> Recorder:
         """An episode in which nothing has failed because of an outage.
@@ -41,7 +50,7 @@ class Repeater:
                 await service.until_available()
             episode, examined = _Episode(partial(play, seed), generate), set[str]()
             try:
-                played = await episode.play()
+                played = await self._play_past_outages(episode)
                 while name := next((name for name, e in played.calls.items() if e and name not in examined), None):
                     examined.add(name)
                     played = await self._repeat(episode, name, played.calls[name])
@@ -69,6 +78,31 @@ class Repeater:
         finally:
             self._places.release()
 
+    async def _play_past_outages(self, episode: _Episode) -> Recorder:
+        """Play the episode. An agent's own exception only repeats it if episodes that have worked fail too.
+
+        That happens if, for example, the agent reads a proxy's error page as JSON.
+        """
+        while True:
+            num_outages = self._num_outages
+            played = await episode.play()
+            if not isinstance(error := played.result, AgentError) or error.blame == "policy":
+                return played
+            async with self._probing:
+                if self._num_outages == num_outages and not await self._was_outage(error):
+                    return played
+
+    async def _was_outage(self, error: AgentError) -> bool:
+        if error.name not in self._controls:  # there is nothing to probe with
+            return False
+        is_due = self._num_raised[error.cause] % _PROBE_EVERY == 0
+        self._num_raised[error.cause] += 1
+        if not (is_due and await self._service(error.name).was_down(error)):
+            return False
+        self._num_outages += 1
+        self._num_raised.clear()
+        return True
+
     async def _repeat(self, episode: _Episode, name: str, failure: CallError | None) -> Recorder:
         try:
             return await self._service(name).call(partial(episode.play_with, name), retries=1, failure=failure)
@@ -82,12 +116,16 @@ class Repeater:
         seed, turns = self._controls[name]
         control = copy(turns)
         control.has_run_out = False
-        return not (await play(seed, control)).calls.get(name) or control.has_run_out
+        return not _failure_of(await play(seed, control), name) or control.has_run_out
 
     def _service(self, name: str) -> Service:
         if name not in self._by_name:
             self._by_name[name] = self._services.tool(name, concurrency=self._concurrency)
         return self._by_name[name]
+
+
+def _failure_of(played: Recorder, name: str) -> CallError | None:
+    return played.result if isinstance(played.result, AgentError) else played.calls.get(name)
 
 
 class _Episode:
@@ -103,7 +141,7 @@ class _Episode:
     async def play_with(self, name: str) -> Recorder:
         """Play the episode, and raise the named tool's failure if there is one."""
         played = await self.play()
-        if error := played.calls.get(name):
+        if error := _failure_of(played, name):
             raise error
         return played
 

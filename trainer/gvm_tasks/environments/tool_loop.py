@@ -6,11 +6,12 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.outages import Transient
 from gvm_api.spec import JobSpec
 from gvm_tasks.environments.chat_format import Message, Tools
 from gvm_tasks.environments.episodes import prefix_error, step_timeout
-from gvm_tasks.environments.hosted import DONE_METHOD, END_METHOD, ROUTE_COLUMN
+from gvm_tasks.environments.hosted import DONE_METHOD, END_METHOD, ROUTE_COLUMN, ToolResult
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.prompts.prefill import without_prefill
 from gvm_tasks.rewards.context import Ending
@@ -27,7 +28,7 @@ class ToolLoop:
         assert spec.environment is not None
         self._spec, self._tools = spec.environment, tools
         types = {part.type for part in spec.reward.resolved_parts}
-        self._wanted = ("environment" in types, "python" in types)
+        self._wants_reward, self._has_function = "environment" in types, "python" in types
         self._has_warned = False
 
     async def play(self, worker: Worker, recorder: Recorder) -> Ending:
@@ -54,31 +55,49 @@ class ToolLoop:
         (*before, last), prefill = without_prefill(list(recorder.prompt.messages))
         messages: list[Message] = [*before, last | {"content": last["content"] + observation}, *prefill]
         results, is_done = list[Message](), False
+        lists: dict[str, list[str]] = {}
         while not is_done and (turn := await recorder.turn([*messages, *results], self._tools[route])):
             # A parsed turn includes its prefill.
             messages, results = [*without_prefill([*messages, *results])[0], turn.message], []
             for call in turn.message.get("tool_calls", ()):
-                results.append(await self._result(worker, recorder, call))
+                name = call["function"]["name"]
+                result = await self._call(worker, recorder, name, call["function"]["arguments"])
+                results.append({"role": "tool", "content": result.text, "name": name, "tool_call_id": call["id"]})
+                if result.items is not None:
+                    lists[call["id"]] = result.items
                 if is_done := can_end and await step(DONE_METHOD, "is_done"):
                     break
             if not results:
                 break
         recorder.add_unread(results)
-        wants_more = self._spec.class_ is not None and any(self._wanted)
-        reward, state = await step("get_reward", "finish", *self._wanted) if wants_more else (None, None)
-        messages, transcript = recorder.messages, recorder.transcript
-        return Ending(messages=messages, transcript=transcript, reward=reward, state=state, observation=observation)
+        wanted = (self._wants_reward, self._has_function)
+        wants_more = self._spec.class_ is not None and any(wanted)
+        reward, state = await step("get_reward", "finish", *wanted) if wants_more else (None, None)
+        return Ending(
+            messages=recorder.messages,
+            transcript=recorder.transcript,
+            reward=reward,
+            state=state,
+            observation=observation,
+            lists=lists,
+        )
 
-    async def _result(self, worker: Worker, recorder: Recorder, call: Mapping[str, Any]) -> Message:
-        name, arguments = call["function"]["name"], call["function"]["arguments"]
-        result, fault, has_begun, transient = await self._step(worker, recorder, name, "call", name, arguments)
-        fault = fault and line(fault)  # masks the learner's keys
-        if has_begun:
-            error = CallError(fault, transient=transient and Transient(*transient)) if fault else None
-            recorder.note_call(self._full_name(name), error)
+    async def _call(self, worker: Worker, recorder: Recorder, name: str, arguments: Any) -> ToolResult:
+        result = ToolResult(*await self._step(worker, recorder, name, "call", name, arguments, self._has_function))
+        full_name = self._full_name(name)
+        if result.has_image:
+            raise InvalidInputError(
+                f"spec.environment.{'tools' if full_name in self._spec.tools else 'class'}",
+                f"{full_name} returned an image, which the policy cannot be shown in an episode",
+                "return a description as text",
+            )
+        fault = result.fault and line(result.fault)  # masks the learner's keys
+        if result.has_begun:
+            transient = result.transient and Transient(*result.transient)
+            recorder.note_call(full_name, CallError(fault, transient=transient) if fault else None)
         if fault:
-            recorder.tool_errors.append(f"{self._full_name(name)} {fault}")
-        return {"role": "tool", "content": result, "name": name, "tool_call_id": call["id"]}
+            recorder.tool_errors.append(f"{line(full_name)} {fault}")
+        return result
 
     async def _step(self, worker: Worker, recorder: Recorder, name: str, method: str, *arguments: Any) -> Any:
         """The result of a `method` of `Hosted`, which calls the user's code of that `name`."""

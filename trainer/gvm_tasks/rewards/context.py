@@ -18,10 +18,14 @@ class Ending:
     """All turns as text."""
     reward: float | None
     """From the environment's `get_reward`, or what the agent returned."""
+    scores: Mapping[str, float] = field(default_factory=dict)
+    """The named scores that the agent returned."""
     state: ObjectSnapshot | None
     """The object of `environment.class`, if a function may ask for it."""
     observation: str = ""
     """What the class's `reset` has added to the question."""
+    lists: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The lists that tools have returned, by the ID of the call, if a function may ask for them. See `pack_list`."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

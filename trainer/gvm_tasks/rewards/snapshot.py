@@ -1,6 +1,6 @@
-"""Carries an environment's object from the worker of its episode to that of a reward.
+"""Carries an environment's object and its tools' lists from the worker of an episode to that of a reward.
 
-Each attribute is pickled by itself, and the learner in between only passes on the text.
+Each attribute or item is pickled by itself, and the learner in between only passes on the text.
 """
 
 import base64
@@ -9,6 +9,7 @@ import io
 import pickle
 import pkgutil
 from collections import defaultdict
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, TypedDict
@@ -16,7 +17,7 @@ from typing import Any, TypedDict
 from gvm_tasks.workers.text import CallError, raised
 
 _MAX_BYTES = 4 * 2**20
-"""Size limit for the pickle of one attribute."""
+"""Size limit for the pickle of one attribute, or of one list."""
 
 
 class ObjectSnapshot(TypedDict):
@@ -54,6 +55,25 @@ def snapshot_of(environment: object) -> ObjectSnapshot:
         except Exception as error:  # noqa: BLE001 - likewise
             snapshot["failures"][name] = f"({type(value).__name__}) cannot leave its process: pickle {raised(error)}"
     return snapshot
+
+
+def pack_list(items: Iterable[Any]) -> list[str]:
+    """The first items as pickles in Base64, as many as fit into the limit. One that has no pickle becomes its text."""
+    packed, size = [], 0
+    for item in items:
+        try:
+            data = pickle.dumps(item)
+        except Exception:  # noqa: BLE001 - a user's object may raise anything
+            data = pickle.dumps(str(item))
+        if (size := size + len(data)) > _MAX_BYTES:
+            break
+        packed.append(base64.b64encode(data).decode())
+    return packed
+
+
+def unpack_list(packed: Iterable[str]) -> list[Any]:
+    """The list that `pack_list` was given."""
+    return [pickle.loads(base64.b64decode(item)) for item in packed]
 
 
 class Restored:

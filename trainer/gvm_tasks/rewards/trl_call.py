@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from gvm_tasks.rewards.context import Response
+from gvm_tasks.rewards.context import Ending, Response
 from gvm_tasks.rewards.score import Score, as_metrics, as_score
-from gvm_tasks.rewards.snapshot import Restored
+from gvm_tasks.rewards.snapshot import Restored, unpack_list
 from gvm_tasks.workers.text import CallError
 
 
@@ -87,10 +87,19 @@ def _items(response: Response, *, as_chat: bool) -> dict[str, Any]:
     if ending and ending.observation:
         at = -2 if messages[-1]["role"] == "assistant" else -1
         messages[at] = messages[at] | {"content": messages[at]["content"] + ending.observation}
-    turns = ending.messages if ending else [context.frame.trl_message or {"role": "assistant", "content": text}]
+    turns = _with_lists(ending) if ending else [context.frame.trl_message or {"role": "assistant", "content": text}]
     if ending and turns and turns[-1]["role"] == "tool":  # functions take the last message for the model's answer
         turns = [*turns, {"role": "assistant", "content": ""}]
     return columns | {"prompts": messages, "completions": turns}
+
+
+def _with_lists(ending: Ending) -> list[dict[str, Any]]:
+    """The episode's messages. As in TRL, a tool's list is the content itself, although the policy has read its text."""
+    messages = []
+    for message in ending.messages:
+        packed = ending.lists.get(message.get("tool_call_id", ""))
+        messages.append(message if packed is None else message | {"content": unpack_list(packed)})
+    return messages
 
 
 def _unshared(row: dict[str, Any]) -> dict[str, Any]:

@@ -18,6 +18,7 @@ from gvm_tasks.datatypes.samples import Group, Rollout, SampledBatch
 from gvm_tasks.rewards.correctness import Correctness
 from gvm_tasks.rewards.diagnosis import has_other_form, rejection_causes
 from gvm_tasks.rewards.given_answers import excerpt, judged_text, reference_texts
+from gvm_tasks.rewards.penalties import is_spoiled
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.scope import scope_error_in
 from gvm_tasks.rewards.verifier import Verifier
@@ -40,7 +41,7 @@ def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
 
 def penalty_figures(rollouts: Sequence[Rollout]) -> dict[str, Any]:
     """The field `num_penalised` of a record, unless it is 0."""
-    num_penalised = sum(rollout.is_penalised for rollout in rollouts)
+    num_penalised = sum(rollout.is_penalised and not is_spoiled(rollout) for rollout in rollouts)
     return {"num_penalised": num_penalised} if num_penalised else {}
 
 
@@ -94,6 +95,7 @@ class RewardWatch:
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
         failed = [rollout for rollout in batch.rollouts if rollout.is_penalised or not rollout.is_judged]
+        failed = [rollout for rollout in failed if not is_spoiled(rollout)]  # the policy can learn to avoid those
         if not self._spec.algorithm.trains_on_reward:  # the job needs no reward, but it still needs episodes
             return self._failure_fault(batch, [rollout for rollout in failed if rollout.has_failed_episode])
         fault = self._failure_fault(batch, failed)

@@ -7,6 +7,7 @@ import sys
 from annotationlib import Format
 from collections.abc import Callable
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 from gvm_api import env
@@ -63,6 +64,12 @@ def resolve_in_learner(path: str, *, field: str) -> Callable[..., Any]:
 def checksum(path: str) -> str:
     """Checksum of the user's files, which may be edited while a run is stopped. Call it after `resolve`."""
     return "-".join(sha256(file) for file in _user_files(path.partition(":")[0]))
+
+
+def user_modules(path: str) -> list[ModuleType]:
+    """The modules of the files that `checksum` reads."""
+    files = set(map(str, _user_files(path.partition(":")[0])))
+    return [module for module in list(sys.modules.values()) if getattr(module, "__file__", None) in files]
 
 
 def _user_files(module_name: str) -> list[Path]:

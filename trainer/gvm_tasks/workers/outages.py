@@ -110,6 +110,10 @@ class Service:
                 await asyncio.sleep(backoff_seconds(num_failures))
             failure = None
 
+    async def was_down(self, failure: CallError) -> bool:
+        """Whether an outage may explain a failure, whose call is not repeated here. It waits for that outage's end."""
+        return await self._examine(failure) != "no_outage"
+
     async def until_available(self) -> None:
         """Wait for the end of a pause. Raises OutageError if it ends at the deadline."""
         while self._is_paused and self._check is not None:

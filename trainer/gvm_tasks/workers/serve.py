@@ -23,7 +23,7 @@ import psutil
 from gvm_api.errors import SpecError
 from gvm_api.outages import as_transient
 from gvm_tasks.workers.credentials import safe_to_record
-from gvm_tasks.workers.text import CallError, Cause, UserCodeError, raised, took_longer
+from gvm_tasks.workers.text import CallError, Cause, UserCodeError, raised, took_longer, traceback_of
 
 SIZE_BYTES = 8
 """Length of the size prefix before each reply."""
@@ -49,6 +49,7 @@ class Reply(NamedTuple):
     field: str = ""
     """With `failure` and `fix`, the parts of the SpecError for which the handler cannot be loaded."""
     fix: str = ""
+    traceback: str = ""
 
 
 async def in_thread(function: Callable[..., Any], *arguments: Any) -> Any:
@@ -168,7 +169,14 @@ def _failure_reply(number: int, error: BaseException) -> Reply:
     is_timeout = isinstance(error, CallError) and error.is_timeout
     transient = error.transient if isinstance(error, CallError) else as_transient(error)
     cause = error.cause if isinstance(error, CallError) else Cause("exception", type(error).__name__)
-    return Reply(number, failure=raised(error), is_timeout=is_timeout, transient=transient, cause=cause)
+    return Reply(
+        number,
+        failure=raised(error),
+        is_timeout=is_timeout,
+        transient=transient,
+        cause=cause,
+        traceback=traceback_of(error),
+    )
 
 
 def _notice_signals_in_threads() -> None:

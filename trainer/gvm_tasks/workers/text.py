@@ -1,13 +1,15 @@
 """Turns the messages and exceptions of users' code into one line that is safe to show and to record."""
 
 from http import HTTPStatus
+from traceback import format_exception
 from typing import Literal, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import Transient
-from gvm_tasks.workers.credentials import safe_to_record
+from gvm_tasks.workers.credentials import safe_to_record, secrets
 
 _MAX_CHARACTERS = 300  # characters; an exception may quote a whole response
+_MAX_TRACEBACK_LINES = 200
 
 
 class Cause(NamedTuple):
@@ -32,10 +34,18 @@ class CallError(Exception):
     """A call has no result. The message continues a sentence that starts with the name of what was called."""
 
     def __init__(
-        self, message: str, *, is_timeout: bool = False, transient: Transient | None = None, cause: Cause | None = None
+        self,
+        message: str,
+        *,
+        is_timeout: bool = False,
+        transient: Transient | None = None,
+        cause: Cause | None = None,
+        traceback: str = "",
     ) -> None:
         super().__init__(message)
         self.cause = cause
+        self.traceback = traceback
+        """Of the exception in the user's code, if there was one."""
         self.is_timeout = is_timeout
         self.transient = transient
         """Set if a network or a server was the cause, so that another attempt may succeed."""
@@ -75,6 +85,16 @@ def raised(error: BaseException) -> str:
     """An exception as in "raised KeyError: 'answer'"."""
     text = str(error)
     return line(text if isinstance(error, CallError) else f"raised {type(error).__name__}{text and ': '}{text}")
+
+
+def traceback_of(error: BaseException) -> str:
+    """The end of an exception's traceback, without control characters and keys. Empty for our own complaints."""
+    if isinstance(error, CallError):
+        return error.traceback
+    rows = "".join(format_exception(error)).splitlines()[-_MAX_TRACEBACK_LINES:]
+    hidden = secrets()
+    masked = (safe_to_record(row[: 10 * _MAX_CHARACTERS], hidden)[:_MAX_CHARACTERS] for row in rows)
+    return "\n".join("".join(c if c.isprintable() else " " for c in row) for row in masked)
 
 
 def took_longer(seconds: float) -> str:

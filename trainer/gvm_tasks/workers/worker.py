@@ -214,7 +214,8 @@ class Worker:
 def _error_of(reply: Reply) -> CallError:
     transient = None if reply.transient is None else Transient(*reply.transient)
     cause = None if reply.cause is None else Cause(*reply.cause)
-    return CallError(reply.failure, is_timeout=reply.is_timeout, transient=transient, cause=cause)
+    traceback = safe_to_record(str(reply.traceback))  # this process knows more keys than the worker
+    return CallError(reply.failure, is_timeout=reply.is_timeout, transient=transient, cause=cause, traceback=traceback)
 
 
 def forward(pipe: IO[bytes], name: str) -> None:

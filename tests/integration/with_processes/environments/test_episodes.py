@@ -159,9 +159,17 @@ def test_reset_gets_the_row_and_adds_to_the_prompt_and_the_reward_sees_the_objec
             "python raised ZeroDivisionError: division by zero",
         ),
         (call("python", code="sys.exit(3)"), "{'error': '3'}", "python raised SystemExit: 3"),
-        (call("reset"), "{'error': 'Tool reset not found.'}", ""),
-        (call("get_reward"), "{'error': 'Tool get_reward not found.'}", ""),
-        (call("add"), "{'error': \"Counter.add() missing 1 required positional argument: 'step'\"}", ""),
+        (call("reset"), "{'error': 'Tool reset not found.'}", "reset raised ValueError: Tool reset not found."),
+        (
+            call("get_reward"),
+            "{'error': 'Tool get_reward not found.'}",
+            "get_reward raised ValueError: Tool get_reward not found.",
+        ),
+        (
+            call("add"),
+            "{'error': \"Counter.add() missing 1 required positional argument: 'step'\"}",
+            "add raised TypeError: Counter.add() missing 1 required positional argument: 'step'",
+        ),
     ],
     ids=lambda text: text[-30:],
 )
@@ -202,6 +210,7 @@ def test_a_class_that_fails_is_named_and_gives_no_reward(tools: Player, row: dic
     rollout = tools.play(**row)
     assert (rollout.outcome, rollout.reward, rollout.has_failed_episode) == ("error", None, True)
     assert rollout.message.startswith(f"environment: users_tools:Counter.{words}")
+    assert ("users_tools.py" in rollout.episode.error) == ("raised" in words)
 
 
 def test_random_numbers_depend_on_the_episode_and_not_on_the_process(tools: Player) -> None:
@@ -221,7 +230,9 @@ def test_the_learner_masks_keys_that_a_tool_finds_elsewhere(tools: Player, tmp_p
     read = f"open({str(tmp_path / 'token')!r}).read()"
     assert tools.result_of(read) == "***"
     assert tools.play(call("python", code=f"int({read})"), "Done.").episode.tool_error.endswith("'***'")
-    assert tools.play(on_reset=f"int({read})").message.endswith("'***'")
+    failed = tools.play(on_reset=f"int({read})")
+    assert failed.message.endswith("'***'")
+    assert failed.episode.error.endswith("'***'")
 
 
 @pytest.mark.parametrize(
@@ -303,7 +314,7 @@ def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
         ({"does": "evaluate", "code": "time.sleep(600)"}, "timeout", "took longer than 3 s between two turns (env"),
         ({"does": "evaluate", "code": "os._exit(3)"}, "error", "crashed its worker with exit code 3"),
         ({"does": "evaluate", "code": "{}['answer']"}, "error", "raised KeyError: 'answer'"),
-        ({"does": "evaluate", "code": "{'id': 1.0}"}, "error", "returned {'id': 1.0} (dict)"),
+        ({"does": "evaluate", "code": "{'id': 'a'}"}, "error", "returned 'a' as 'id'"),
         ({"does": "nothing"}, "error", "ended without a turn of the policy"),
         ({"does": "retry_forever"}, "timeout", "took longer than 3 s between two turns"),
     ]

@@ -20,7 +20,7 @@ def test_an_evaluation_passes_the_waiting_episodes_which_keep_their_order(concur
         assert len(running) <= concurrency
         await asyncio.sleep(0)
         running.remove((name, seed))
-        return SimpleNamespace(calls={})
+        return SimpleNamespace(calls={}, result=None)
 
     async def play_all():
         repeater, policy = Repeater(None, concurrency=concurrency), SimpleNamespace(max_tokens=1)
