@@ -83,7 +83,7 @@ class EpisodeRecord:
     """See `IterationRecord.episode_events`."""
     has_failed: bool = False
     """Whether the tools or the agent failed, so that the reward was never asked."""
-    conversations: Sequence[Conversation] = ()
+    conversations: Sequence[Conversation] = field(default_factory=list)
     """In the order in which they began. There are several if an agent has helpers, or rewrites its history."""
     error: str = ""
     """The traceback of the exception that ended the episode, if there was one."""
