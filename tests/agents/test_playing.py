@@ -38,14 +38,18 @@ SCRIPTS = {
     "anthropic": PLAIN,
     "anthropic_typed": ['{"value": 42}'],
 }
-MISTAKES = {"an_unknown_tool": [call("divide", a=1)], "calls_for_ever": [MULTIPLY], "a_wrong_answer": ["41"]}
+MISTAKES = {
+    "an_unknown_tool": lambda _: [call("divide", a=1)],
+    "calls_for_ever": lambda _: [MULTIPLY],
+    "a_wrong_answer": lambda turns: [turn.replace("42", "41") for turn in turns],
+}
 
 
 class Player:
     def __init__(self, runner, stack, agent):
         environment = {"agent": agent, "stepTimeoutSeconds": 300, "maxTurns": 4}
         dataset = {"path": "train.jsonl", "maxPromptTokens": 16384}
-        spec = spec_with(environment, dataset=dataset, reward={"type": "environment", "failureReward": 0})
+        spec = spec_with(environment, dataset=dataset, reward={"type": "environment"})
         self.runner, self.tokenizer = runner, tokenizer_with("qwen3")
         reward, text = stack.enter_context(Verifier(spec.reward)), ResponseText(self.tokenizer, spec.reward)
         self.environment = runner.run(open_environment(stack, spec, self.tokenizer, text, reward)).environment
@@ -87,7 +91,7 @@ def test_a_right_episode_of_a_model_that_reasons_is_paid(player, case):
 @pytest.mark.parametrize("mistake", MISTAKES)
 @pytest.mark.parametrize("case", SCRIPTS)
 def test_a_mistake_of_the_policy_is_judged_as_wrong(player, case, mistake):
-    rollout = player.play(MISTAKES[mistake], case=case)
+    rollout = player.play(MISTAKES[mistake](SCRIPTS[case]), case=case)
     assert (rollout.outcome, rollout.reward) == ("rejected", 0), rollout.message
 
 

@@ -11,6 +11,7 @@ from gvm_api.spec.environment import EnvironmentSpec
 from gvm_tasks.datatypes.constraint import ConstraintError
 from gvm_tasks.environments.apis import chat_completions, messages, responses
 from gvm_tasks.environments.apis.chat_request import ChatRequest
+from gvm_tasks.environments.apis.history import History
 from gvm_tasks.environments.chat_format import ChatFormat, UnrenderableError
 from gvm_tasks.environments.constraints import CallFormat, constraint_for
 from gvm_tasks.environments.endpoint import ENDED, PendingRequest
@@ -19,7 +20,7 @@ from gvm_tasks.environments.model_names import ModelNames
 from gvm_tasks.environments.overtime import Overtime
 from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.environments.refusal import Refusal
-from gvm_tasks.environments.turns import Turn, TurnRequest
+from gvm_tasks.environments.turns import Message, Turn, TurnRequest
 from gvm_tasks.workers.text import took_longer
 
 _APIS = {"chat/completions": chat_completions, "responses": responses, "messages": messages}
@@ -38,8 +39,7 @@ async def answer_requests(
         InvalidInputError: it has asked for a second model, and the job does not say who answers that.
     """
     seconds_left = spec.step_timeout_seconds
-    names = ModelNames(spec.models)
-    overtime = Overtime(spec.step_timeout_seconds)
+    answerer = _Answerer(spec, recorder)
     while True:
         begun = time.perf_counter()
         waiting = asyncio.create_task(requests.get())
@@ -52,39 +52,48 @@ async def answer_requests(
                 return
             if not waiting.done() or seconds_left <= 0:
                 raise step_timeout(f"{took_longer(spec.step_timeout_seconds)} between two turns")
-            reply = await _reply_to(waiting.result(), recorder, names, overtime)
+            reply = await answerer.reply_to(waiting.result())
             seconds_left = seconds_left - waited if isinstance(reply, Refusal) else spec.step_timeout_seconds
         finally:
             if not waiting.cancel():
                 waiting.result().reply.set_result(reply.response() if isinstance(reply, Refusal) else reply)
 
 
-async def _reply_to(
-    pending: PendingRequest, recorder: Recorder, names: ModelNames, overtime: Overtime
-) -> Response | Refusal:
-    model = str(pending.body.get("model") or "")
-    api = _APIS.get(pending.path)
-    if api is None:
-        served = ", ".join(f"/v1/{path}" for path in _APIS)
-        fix = f"use one of {served}, or set environment.models: {{{model!r}: external}}"
-        return Refusal(f"/v1/{pending.path} is not served for {model!r}; {fix}", status=404)
-    is_trained = names.is_trained(model)
-    try:
-        request = api.read(pending.body)
-    except messages.ThreadError as error:
-        recorder.events.warnings["thread"] = str(error)
-        return Refusal(str(error), error.code)
-    except (ValueError, LookupError, TypeError, AttributeError) as error:
-        return Refusal(_describe(error))
+class _Answerer:
+    """Answers one request after the other."""
 
-    if is_trained and recorder.has_hit_limit and not overtime.grants_turn():
-        return _LIMIT
-    try:
-        turns = await recorder.turns(_turn_request(request, recorder, is_trained=is_trained))
-    except (UnrenderableError, ConstraintError) as error:
-        return Refusal(str(error))
-    response: Response = api.write(request, turns or [_NO_TURN] * (request.n or 1))
-    return response
+    def __init__(self, spec: EnvironmentSpec, recorder: Recorder) -> None:
+        self._recorder = recorder
+        self._names = ModelNames(spec.models)
+        self._overtime = Overtime(spec.step_timeout_seconds)
+        self._history = History(has_developer_role=recorder.chat.has_developer_role)
+
+    async def reply_to(self, pending: PendingRequest) -> Response | Refusal:
+        recorder = self._recorder
+        model = str(pending.body.get("model") or "")
+        api = _APIS.get(pending.path)
+        if api is None:
+            served = ", ".join(f"/v1/{path}" for path in _APIS)
+            fix = f"use one of {served}, or set environment.models: {{{model!r}: external}}"
+            return Refusal(f"/v1/{pending.path} is not served for {model!r}; {fix}", status=404)
+        is_trained = self._names.is_trained(model)
+        try:
+            request = api.read(pending.body)
+            conversation = self._history.read(request.messages)
+        except messages.ThreadError as error:
+            recorder.events.warnings["thread"] = str(error)
+            return Refusal(str(error), error.code)
+        except (ValueError, LookupError, TypeError, AttributeError) as error:
+            return Refusal(_describe(error))
+
+        if is_trained and recorder.has_hit_limit and not self._overtime.grants_turn():
+            return _LIMIT
+        try:
+            turns = await recorder.turns(_turn_request(request, conversation, recorder, is_trained=is_trained))
+        except (UnrenderableError, ConstraintError) as error:
+            return Refusal(str(error))
+        response: Response = api.write(request, turns or [_NO_TURN] * (request.n or 1))
+        return response
 
 
 def _describe(error: Exception) -> str:
@@ -96,7 +105,9 @@ def _describe(error: Exception) -> str:
     return str(error) if isinstance(error, ValueError) else f"an entry of the request is malformed ({error!r})"
 
 
-def _turn_request(request: ChatRequest, recorder: Recorder, *, is_trained: bool) -> TurnRequest:
+def _turn_request(
+    request: ChatRequest, conversation: list[Message], recorder: Recorder, *, is_trained: bool
+) -> TurnRequest:
     """Also notes the fields that are ignored. Raises ConstraintError if the model cannot follow the request."""
     chat = recorder.chat
     stated = request.chat_template_kwargs or {}
@@ -114,7 +125,6 @@ def _turn_request(request: ChatRequest, recorder: Recorder, *, is_trained: bool)
         calls=_format_of_calls(chat),
         reasoning_end=chat.reasoning_end({**recorder.prompt.variables, **variables}),
     )
-    conversation = request.conversation(has_developer_role=chat.has_developer_role)
     return TurnRequest(
         messages=conversation,
         tools=tools,

@@ -10,6 +10,7 @@ import openai
 import pytest
 
 from gvm_tasks.environments.apis import chat_completions, messages, responses
+from gvm_tasks.environments.apis.history import History
 from gvm_tasks.environments.turns import Turn
 
 SCHEMA = {"type": "object", "properties": {"b": {"type": "integer"}, "a": {"type": "integer"}}}
@@ -47,7 +48,7 @@ def in_vllm(request):
 
 def in_gvm(api, body):
     request = api.read(copy.deepcopy(body))
-    return request.conversation(has_developer_role=False), json.dumps(request.tool_schemas())
+    return History(has_developer_role=False).read(request.messages), json.dumps(request.tool_schemas())
 
 
 def test_chat_completions_are_read_as_by_vllm():
@@ -124,7 +125,15 @@ def test_anthropics_messages_are_read_as_by_vllm():
 def test_a_developers_message_joins_the_systems_unless_the_template_knows_that_role():
     body = {"instructions": "Be brief.", "input": [*GO, {"role": "developer", "content": "Count."}]}
     assert in_gvm(responses, body)[0] == [{"role": "system", "content": "Be brief.\n\nCount."}, *GO]
-    assert responses.read(body).conversation(has_developer_role=True)[-1]["role"] == "developer"
+    assert History(has_developer_role=True).read(responses.read(body).messages)[-1]["role"] == "developer"
+
+
+def test_a_history_is_read_rightly_whatever_came_before_it():
+    history, more = History(has_developer_role=False), {"role": "user", "content": "More."}
+    for sent in (GO, [*GO, more], [more, more], [more], [more, *GO]):
+        assert history.read(sent) == sent
+    with pytest.raises(ValueError, match=r"messages\.2\.role"):
+        history.read([more, *GO, {"role": "robot"}])
 
 
 def client_of(library, api, *turns):
@@ -207,4 +216,4 @@ def test_anthropics_client_reads_a_message(streams, turn, reason, blocks):
 )
 def test_what_cannot_be_served_is_refused_by_name(api, body, named):
     with pytest.raises(ValueError, match=named):
-        api.read(body)
+        in_gvm(api, body)

@@ -3,67 +3,14 @@
 Each field of a request is used, refused, or listed in `ignored_fields`.
 """
 
-from contextlib import suppress
 from typing import Annotated, Any, Literal
 
-from pydantic import AliasChoices, BaseModel, Field, field_validator
-from pydantic_core import from_json
-
-from gvm_tasks.environments.turns import Message
+from pydantic import BaseModel, Field, field_validator
 
 MAX_CHOICES = 16
 
 _WITHOUT_EFFECT = ("store", "user", "metadata", "prompt_cache_key", "service_tier", "stream_options", "include")
 """Fields that would not change a turn anywhere, so there is no need to say that they are ignored."""
-
-
-class _Function(BaseModel):
-    name: str
-    arguments: str | dict[str, Any] | None = None
-
-    def parsed_arguments(self) -> dict[str, Any]:
-        """As in vLLM, arguments that are not a JSON object count as none."""
-        arguments: Any = self.arguments
-        if isinstance(arguments, str):
-            with suppress(ValueError):
-                arguments = from_json(arguments)
-        return arguments if isinstance(arguments, dict) else {}
-
-
-class _Call(BaseModel):
-    id: str = ""
-    function: _Function
-
-    def for_templates(self) -> dict[str, Any]:
-        function = {"name": self.function.name, "arguments": self.function.parsed_arguments()}
-        return {"type": "function", "function": function, "id": self.id}
-
-
-class _Text(BaseModel):
-    type: Literal["text"]
-    text: str
-
-
-class _Message(BaseModel):
-    role: Literal["system", "developer", "user", "assistant", "tool"]
-    content: str | list[_Text] | None = None
-    name: str | None = None
-    reasoning: str | None = Field(None, validation_alias=AliasChoices("reasoning", "reasoning_content"))
-    tool_calls: list[_Call] | None = None
-    tool_call_id: str = ""
-
-    def for_templates(self) -> Message:
-        text = "\n".join(part.text for part in self.content) if isinstance(self.content, list) else self.content
-        message: Message = {"role": self.role, "content": text or ""}
-        if self.reasoning and self.role == "assistant":
-            message["reasoning_content"] = self.reasoning
-        if self.tool_calls:
-            message["tool_calls"] = [call.for_templates() for call in self.tool_calls]
-        if self.name is not None:
-            message["name"] = self.name
-        if self.role == "tool":
-            message["tool_call_id"] = self.tool_call_id
-        return message
 
 
 class _Definition(BaseModel):
@@ -84,7 +31,8 @@ class ChatRequest(BaseModel, extra="allow"):
     """The fields of a request that count. The job sets the distribution, so `temperature`, `seed` etc. are ignored."""
 
     model: str | None = None
-    messages: Annotated[list[_Message], Field(min_length=1)]
+    messages: Annotated[list[Any], Field(min_length=1)]
+    """`history` reads them."""
     tools: list[_Tool] | None = None
     tool_choice: Literal["auto", "none", "required"] | dict[str, Any] | None = None
     parallel_tool_calls: bool | None = None
@@ -111,19 +59,6 @@ class ChatRequest(BaseModel, extra="allow"):
         extras = self.model_extra or {}
         given = {name for name, value in extras.items() if value not in (None, "", [], {})}
         return given.difference(_WITHOUT_EFFECT)
-
-    def conversation(self, *, has_developer_role: bool) -> list[Message]:
-        """The messages as a chat template takes them.
-
-        If it does not know the role `developer`, those messages and the system's become one, as they do in vLLM.
-        """
-        messages = [message.for_templates() for message in self.messages]
-        if has_developer_role or all(message["role"] != "developer" for message in messages):
-            return messages
-        instructions = [message for message in messages if message["role"] in ("system", "developer")]
-        others = [message for message in messages if message["role"] not in ("system", "developer")]
-        text = "\n\n".join(message["content"] for message in instructions if message["content"])
-        return [{"role": "system", "content": text}, *others]
 
     def tool_schemas(self) -> list[dict[str, Any]]:
         """The tools as a chat template takes them."""

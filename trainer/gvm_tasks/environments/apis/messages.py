@@ -24,15 +24,10 @@ class ThreadError(ValueError):
     code = "thread_unsupported_request"
 
 
-class _Message(BaseModel):
-    role: str
-    content: str | list[_Json]
-
-
 class _Request(BaseModel, extra="allow"):
     """The fields that Chat Completions lacks, or has in another form. All others are passed on."""
 
-    messages: list[_Message]
+    messages: list[Any]
     system: str | list[_Json] | None = None
     tools: list[_Json] | None = None
     tool_choice: _Json | None = None
@@ -51,7 +46,7 @@ def read(body: _Json) -> ChatRequest:
     request = _Request.model_validate(body)
     messages = list(_system(request.system or ""))
     for message in request.messages:
-        messages += _messages(message)
+        messages += _messages(message["role"], message["content"])
     output = request.output_config or {}
     choice = request.tool_choice or {"type": "auto"}
     is_thinking_off = (request.thinking or {}).get("type") == "disabled"
@@ -74,16 +69,16 @@ def _system(content: str | list[_Json]) -> Iterator[_Json]:
         yield {"role": "system", "content": text}
 
 
-def _messages(message: _Message) -> Iterator[_Json]:
+def _messages(role: str, content: str | list[_Json]) -> Iterator[_Json]:
     """Each result of a tool becomes a message of its own. The other blocks follow them as one message."""
-    if message.role == "system":
-        yield from _system(message.content)
+    if role == "system":
+        yield from _system(content)
         return
-    if isinstance(message.content, str):
-        yield {"role": message.role, "content": message.content}
+    if isinstance(content, str):
+        yield {"role": role, "content": content}
         return
     texts, calls, reasoning = [], [], ""
-    for block in message.content:
+    for block in content:
         match block["type"]:
             case "text":
                 texts += [block] if block["text"] else []
@@ -95,8 +90,8 @@ def _messages(message: _Message) -> Iterator[_Json]:
                 yield {"role": "tool", "tool_call_id": block["tool_use_id"], "content": block.get("content")}
             case other:
                 raise ValueError(f"messages has a block of type {other!r}; send text, thinking, calls and results")
-    if texts or message.role == "assistant":
-        yield {"role": message.role, "content": texts, "tool_calls": calls, "reasoning": reasoning}
+    if texts or role == "assistant":
+        yield {"role": role, "content": texts, "tool_calls": calls, "reasoning": reasoning}
 
 
 def _tool(tool: _Json) -> _Json:

@@ -20,7 +20,7 @@ _NEED_A_STORE = ("previous_response_id", "continuation_id", "conversation", "bac
 class _Request(BaseModel, extra="allow"):
     """The fields that Chat Completions lacks, or has in another form. All others are passed on."""
 
-    input: str | list[_Json]
+    input: str | list[Any]
     instructions: str | None = None
     tools: list[_Json] | None = None
     tool_choice: str | _Json | None = None
