@@ -13,7 +13,7 @@ from gvm_api.base import UNSET, Contract
 from gvm_api.errors import SpecProblem
 from gvm_api.keys import slow_digest
 from gvm_api.migrations.pins import current_pins
-from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
+from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH, JobSpec
 from gvm_runs.directory import RunDirectory, replace_file
 from gvm_runs.disk.checksums import SUMS, sha256
 from gvm_runs.pins import RunPins
@@ -103,6 +103,17 @@ def _intact_tokenizers(run: RunDirectory) -> Iterator[str]:
             files = (file for file in sums if file.parent.name == "model" and file.suffix != ".safetensors")
             if (checkpoint / "model/tokenizer_config.json").is_file() and all(sha256(f) == sums[f] for f in files):
                 yield str(checkpoint / "model")
+
+
+def pins_of_evaluation(spec: JobSpec, run_dir: Path | None) -> RunPins:
+    """`pins_of_model` for the job's model. If the job has the reward of this run, it calls it as the run does."""
+    pins = pins_of_model(spec.model.path)
+    if run_dir is None or not (run := RunDirectory(run_dir)).job.is_file():
+        return pins
+    functions = [[part.function for part in each.reward.resolved_parts] for each in (spec, run.read_job().spec)]
+    recorded = pins_of_run(run) if functions[0] == functions[1] else None
+    calling = recorded.model_dump(by_alias=False, include={"passes_columns", "keeps_defaults"}) if recorded else {}
+    return pins.model_copy(update=calling)
 
 
 def pins_of_model(path: str) -> RunPins:

@@ -19,6 +19,10 @@ class RunPins(Contract):
     """Words, such as "proof", that look like marks of a missing answer but count as answers. None: all so far."""
     loss_unit: float = 1.0
     """With gvm_auto, the loss is divided by this. Adam's moments, `maxGradNorm` and `adamEpsilon` refer to it."""
+    passes_columns: bool = True
+    """Whether a reward function of single values gets the columns that its parameters name."""
+    keeps_defaults: bool = True
+    """Whether a column that would replace the default of a reward's parameter is refused."""
 
     is_new: bool = True
     """False if the run has a checkpoint, or is being evaluated."""

@@ -160,7 +160,7 @@ class LeaderSetup:
         """Start the reward's workers, and wait for any service that they need."""
 
         async def start() -> Verifier:
-            return self.stack.enter_context(Verifier(self.spec.reward, self.spec, self.services))
+            return self.stack.enter_context(Verifier(self.spec.reward, self.spec, self.services, pins=self.pins))
 
         return await self._when_available(start, "the reward", "RewardJudging")
 
@@ -220,6 +220,8 @@ class LeaderSetup:
     ) -> tuple[RunInputs, list[SpecProblem]]:
         """The inputs with the user's code, which is only known once it has been loaded, and warnings about them."""
         with as_invalid_input():
+            prompt_sets = (self.training, *data.held_out.values())
+            reward.check_sets(source.problems for prompts in prompt_sets for source in by_source(prompts))
             inputs, warnings = await asyncio.to_thread(
                 complete_inputs,
                 self.spec,

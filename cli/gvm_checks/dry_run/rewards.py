@@ -48,11 +48,14 @@ async def try_rewards(request: Request, writer: Writer, attempts: Sequence[Attem
             continue
         say(Note("step", f"trying {field} ({part.function or part.type})", STEP_SECONDS))
         try:
-            verifier = Verifier(with_only_part(reward, at), request.spec, is_watched=True)
+            verifier = Verifier(with_only_part(reward, at), request.spec, is_watched=True, pins=request.pins)
         except ValueError as error:
             say(load_failure(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
             continue
         with verifier:
+            if clash := _replaced_default(request, verifier, part_attempts):
+                say(clash)
+                continue
             judged = await _judge_attempts(verifier, part, part_attempts, request.spec)
             own = [each for each in judged if any(each[0] is attempt for attempt in made_up)]
             for failure in _failures(reward, field, own):
@@ -156,6 +159,17 @@ class _Trials:
             share = seconds / len(by_set)
             if warning := await evasion_warning(self.verifier, part, self.field, self.writer, tried, seconds=share):
                 self.say(warning)
+
+
+def _replaced_default(request: Request, verifier: Verifier, attempts: Sequence[Attempt]) -> SpecError | None:
+    """The refusal of a column that is named like a parameter with a default."""
+    if request.runs_here and request.spec.storage.mirror and request.pins.is_new:
+        return None  # only the learner reads the mirror, which may have a run that began with this column
+    try:
+        verifier.check_sets(attempt.example.data.problems for attempt in attempts)
+    except SpecError as error:
+        return error
+    return None
 
 
 def _values(part: RewardPart, judged: Judged) -> list[float]:

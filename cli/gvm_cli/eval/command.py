@@ -25,7 +25,7 @@ from gvm_cli.terminal import exit_on_problems, invalid_job, new_console, tell, w
 from gvm_cli.trials.running import AsJson, InCluster, Namespace, Timeout, finding_of, run_trial, trial_job
 from gvm_operator.children.site import RUN_DIR
 from gvm_runs.directory import RunDirectory
-from gvm_runs.inputs import pins_of_model
+from gvm_runs.inputs import pins_of_evaluation
 
 type _Plan = tuple[dict[Model, GVMTrainingJob], Path | None]
 """The job of each model, and the run on whose held-out rows all of them are measured."""
@@ -155,8 +155,6 @@ def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], run_dir: Path, *
         for path in model_paths
     ] or [default_model(RunDirectory(run_dir))]
     jobs = {model: with_model(job, model.path) for model in models}
-    warn(remark for model_job in jobs.values() for remark in _check(model_job))
-    exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     # Any model but the job's own may be an export of its run.
     runs = [
         named_run,
@@ -164,6 +162,8 @@ def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], run_dir: Path, *
         run_dir if set(model_paths) != {job.spec.model.path} else None,
     ]
     source_run = next((path.absolute() for path in runs if path and RunDirectory(path).job.is_file()), None)
+    warn(remark for model_job in jobs.values() for remark in _check(model_job, source_run))
+    exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     is_guessed = named_run is None and source_run == run_dir.absolute()  # job files with one name share their runs
     if is_guessed and (paths := RunDirectory(run_dir).read_job().spec.dataset.paths) != job.spec.dataset.paths:
         warn([f"{run_dir} is the newest run of this name, but trained on {paths!r}; choose another with --run-dir"])
@@ -181,10 +181,10 @@ def _plan_in_cluster(job: GVMTrainingJob, model_paths: Sequence[str], named_run:
     return jobs, source_run
 
 
-def _check(job: GVMTrainingJob) -> list[SpecProblem]:
+def _check(job: GVMTrainingJob, source_run: Path | None) -> list[SpecProblem]:
     """Run `check_job`, and drop its warnings about training."""
     try:
-        remarks = check_job(job, runs_here=True, trains=False, pins=pins_of_model(job.spec.model.path))
+        remarks = check_job(job, runs_here=True, trains=False, pins=pins_of_evaluation(job.spec, source_run))
     except InvalidJobError as error:
         errors = [problem.at("--model") if problem.field == "spec.model.path" else problem for problem in error.errors]
         raise InvalidJobError(errors) from error

@@ -144,6 +144,7 @@ def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[st
     frame = Frame("" if completion.startswith(opened) else opened, final_stop(completion, stop))
     question = question if isinstance(question, list) else str(question)
     answer_column = dataset.answer_field if dataset else "answer"
+    verifier.check_columns(row, answer_column, source=f"line {number}")
     try:
         shown = filled_in(dataset.prompt_template, last_user_text(question), row) if dataset else ""
     except ValueError as error:

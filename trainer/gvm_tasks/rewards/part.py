@@ -34,15 +34,24 @@ class Part:
     """Starts the workers of `reward.resolved_parts[index]`, without the variables in `hidden`."""
 
     def __init__(
-        self, reward: RewardSpec, index: int, hidden: Collection[str], services: Services | None, *, is_watched: bool
+        self,
+        reward: RewardSpec,
+        index: int,
+        hidden: Collection[str],
+        services: Services | None,
+        *,
+        is_watched: bool,
+        passes_columns: bool,
     ) -> None:
         self.spec = spec = reward.resolved_parts[index]
-        self._field = f"reward.parts[{index}]" if reward.parts else "reward"
+        self.field = f"reward.parts[{index}]" if reward.parts else "reward"
         url = urlsplit(spec.url or "")._replace(query="", fragment="").geturl()  # a query may hold a key
         target = spec.function or url
         self.label = (f"{spec.name} ({target or spec.type})" if reward.parts else target) or f"reward {spec.type}"
         self._metric_names: set[str] = set()
         self._pool = None
+        self.loaded = RewardInfo()
+        """The result of `info` for a user's function."""
         self._judged: deque[Response] = deque(maxlen=_NUM_CONTROLS)
         self.takes_lists = self._has_scored = False
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
@@ -59,9 +68,10 @@ class Part:
             partial(Worker, name=self.label, environment=environment, memory_gib=reward.worker_memory_gib),
             load,
             spec,
-            self._field,
+            self.field,
             (spec.concurrency or 0) > reward.workers,
             is_watched,
+            passes_columns,
             size=reward.workers,
             concurrency=concurrency,
         )
@@ -74,9 +84,9 @@ class Part:
             info = RewardInfo(*await self._pool.info())
         except (LostError, OSError) as error:
             raise UserCodeError(
-                f"{self._field}.function", f"{self.label} cannot be imported ({error})", "correct it"
+                f"{self.field}.function", f"{self.label} cannot be imported ({error})", "correct it"
             ) from error
-        self.takes_lists = info.takes_lists
+        self.loaded, self.takes_lists = info, info.takes_lists
         if self._services is not None:
             is_http = self.spec.type == "http"
             self._service = self._services.judge(

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import reprlib
 from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -11,37 +12,44 @@ from gvm_api.errors import SpecError
 from gvm_api.spec.reward import Judge
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.context import NO_CONTEXT, Context, Response
+from gvm_tasks.rewards.migrations import FormerColumns, FormerParameters
 from gvm_tasks.rewards.named_columns import NamedColumns, missing_column
 from gvm_tasks.rewards.score import Score
 from gvm_tasks.rewards.signature import Parameters, is_async
 from gvm_tasks.rewards.trl_call import ProbeText, TrlCall
 from gvm_tasks.workers import imports
+from gvm_tasks.workers.credentials import safe_to_record
 from gvm_tasks.workers.text import CallError, UserCodeError, raised
 
 
 class PythonReward:
     """Calls a function in the way that `signature` or its parameters ask for. For an async one, await the result.
 
-    A class or function that takes just `arguments` is a factory, and what it returns is the reward.
+    A class or function that takes just `arguments` is a factory, and what it returns is the reward. For
+    `passes_columns`, see `RunPins`.
 
     Raises:
         ValueError: the path cannot be imported, or it is unclear how to call what it names.
     """
 
-    def __init__(self, spec: Judge, field: str = "reward") -> None:
+    def __init__(self, spec: Judge, field: str = "reward", *, passes_columns: bool = True) -> None:
+        parameters_of = Parameters if passes_columns else FormerParameters
+        columns_of = NamedColumns if passes_columns else FormerColumns
         self._spec, self._path, self._field = spec, spec.function or "", field
         self._function, self._arguments = imports.resolve(self._path, field=f"{field}.function"), dict(spec.arguments)
-        self._parameters = Parameters(self._function, self._arguments)
+        self._parameters = parameters_of(self._function, self._arguments)
         convention = self._parameters.convention(spec)
         may_be_reward = convention is not None and not inspect.isclass(self._function)
-        if callable(product := self._call_factory(may_be_reward=may_be_reward)):
-            self._function, self._arguments, self._parameters = product, {}, Parameters(product)
+        product = self._call_factory(may_be_reward=may_be_reward)
+        self.is_from_factory = callable(product)
+        if self.is_from_factory:
+            self._function, self._arguments, self._parameters = product, {}, parameters_of(product)
             convention = self._parameters.convention(spec)
         if convention is None:
             raise self._signature_error()
         self.convention, self.is_async = convention, is_async(self._function)
         self._reads_chat, self._is_probed = spec.signature == "trl_chat", False
-        self._columns = NamedColumns(self._parameters, convention, is_inferred=spec.signature is None)
+        self._columns = columns_of(self._parameters, convention, is_inferred=spec.signature is None)
 
     def _call_factory(self, *, may_be_reward: bool) -> Any:
         """What the function returns when called with only `arguments`. None if it is not a factory."""
@@ -68,6 +76,14 @@ class PythonReward:
         if names is None or "row" in roles:
             return None
         return [*names, *(name for name in ("data_source", "extra_info") if name in roles)]
+
+    def defaults(self) -> dict[str, str]:
+        """The parameters whose default a column of their name would replace, each with that default for a message."""
+        defaults = self._columns.defaults
+        if self.convention.kind == "trl":  # TRL passes no columns under these two names
+            defaults = self._parameters.defaults
+            defaults = {name: value for name, value in defaults.items() if name not in ("prompt", "completion")}
+        return {name: reprlib.repr(_without_keys(value)) for name, value in defaults.items()}
 
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
@@ -177,6 +193,10 @@ class PythonReward:
             f"{name}(completions, **kwargs) or verl's {name}(data_source, solution_str, ground_truth, extra_info), or "
             f"set {self._field}.signature, and name other parameters like the row's columns",
         )
+
+
+def _without_keys(value: Any) -> Any:
+    return safe_to_record(value) if isinstance(value, str) else value
 
 
 def _numeric_answer(answer: Any, row: Mapping[str, Any]) -> float | None:

@@ -6,7 +6,7 @@ import inspect
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from gvm_api.spec.reward import Judge
 from gvm_tasks.workers.imports import signature_of
@@ -51,6 +51,8 @@ class Convention:
 
 class Parameters:
     """The parameters of a function that is also given the keywords in `arguments`."""
+
+    roles_by_name: ClassVar[dict[str, Role]] = _ROLES
 
     def __init__(self, function: Callable[..., Any], arguments: Collection[str] = ()) -> None:
         self._function, self._arguments = function, dict.fromkeys(arguments)
@@ -108,6 +110,15 @@ class Parameters:
         return None
 
     @property
+    def defaults(self) -> dict[str, Any]:
+        """The defaults that are values of the function's own. None and empty ones only stand for a missing cell."""
+        found = {name: self._all[name].default for name in self.names if self._is_setting(name)}
+        if self.takes_any and hasattr(self._function, "__wrapped__"):
+            inner = Parameters(inspect.unwrap(self._function), self._arguments)
+            found |= {name: default for name, default in inner.defaults.items() if name not in self._all}
+        return {name: default for name, default in found.items() if not _is_empty_collection(default)}
+
+    @property
     def are_settings(self) -> bool:
         """Whether there are named parameters, but none with a reward's names. With defaults, this suggests a
         factory."""
@@ -119,7 +130,7 @@ class Parameters:
         names = set(self.names)
         trl = Convention("trl") if self._takes_keywords(names) and (self.takes_any or names & _OF_TRL) else None
         is_verl = self._takes_keywords(names & _OF_VERL) and self.required <= _OF_VERL
-        verl = Convention("verl", _roles(_OF_VERL)) if is_verl else None
+        verl = Convention("verl", self._roles(_OF_VERL)) if is_verl else None
         if (signature := spec.signature) is not None:
             return {"plain": self._positional_convention(2), "trl": trl, "trl_chat": trl, "verl": verl}[signature]
         if spec.scope == "group":  # only TRL's convention has lists
@@ -147,7 +158,7 @@ class Parameters:
         """Optional parameters with TRL's names do not count in f(completion, answer, prompts=None, **kwargs)."""
         trl_names = _OF_TRL.intersection(self.names)
         if self.required and trl_names.isdisjoint(self.required) and self.binds("", ""):
-            return bool(trl_names - {"prompts"}) and _ROLES.get(self.names[0]) != "response"
+            return bool(trl_names - {"prompts"}) and self.roles_by_name.get(self.names[0]) != "response"
         return bool(trl_names)
 
     def _is_setting(self, name: str) -> bool:
@@ -158,7 +169,10 @@ class Parameters:
 
     def _is_own_setting(self, name: str) -> bool:
         """Whether it is a setting that nothing in its name connects with the answer, as in limit=200."""
-        return self._is_setting(name) and not (name in _ROLES or _may_be_answer(name))
+        return self._is_setting(name) and not (name in self.roles_by_name or _may_be_answer(name))
+
+    def _roles(self, names: Collection[str]) -> dict[str, Role]:
+        return {name: self.roles_by_name[name] for name in names if name in self.roles_by_name}
 
     def _takes_keywords(self, names: Collection[str]) -> bool:
         return bool(names or self.takes_any) and self.binds(names=names)
@@ -171,7 +185,7 @@ class Parameters:
         later = [name for name in self.names if name not in roles]
         # A default such as prompt=JUDGE_PROMPT is a setting of the function, and stays.
         unset = [name for name in later if name in self.required or self._all[name].default is None]
-        named = {name: role for name, role in _roles(unset).items() if role not in both}
+        named = {name: role for name, role in self._roles(unset).items() if role not in both}
         if not self.binds(*roles, names={*named, *self.required.intersection(later)}):
             return Convention("plain", roles, num_positional) if self.binds(*roles) else None
         return Convention("plain", roles | named, num_positional)
@@ -182,7 +196,7 @@ class Parameters:
         if self._is_reversed():
             roles = {self.names[0]: "answer", self.names[1]: "response"}
         by_rank = sorted(
-            _roles(self.names).items(), key=lambda each: (each[0] not in self.required, each[0] != "answer")
+            self._roles(self.names).items(), key=lambda each: (each[0] not in self.required, each[0] != "answer")
         )
         for name, role in by_rank:
             if role not in roles.values() and (name in self.names[:2] or not self._is_setting(name)):
@@ -199,12 +213,12 @@ class Parameters:
             return False
         if _SUGGESTS_RESPONSE.search(second):
             return _may_be_answer(first)
-        is_response = self.names[1] in self.required and _ROLES.get(second) in (None, "response", "answer")
-        return is_response and first not in _ROLES and bool(_SUGGESTS_ANSWER.search(first))
+        is_response = self.names[1] in self.required and self.roles_by_name.get(second) in (None, "response", "answer")
+        return is_response and first not in self.roles_by_name and bool(_SUGGESTS_ANSWER.search(first))
 
     def _is_named_later(self, position: int, role: Role) -> bool:
         """Whether a later parameter has the role. An optional one only takes it from an unrelated optional one."""
-        later = [name for name in self.names[2:] if _ROLES.get(name) == role and not self._is_setting(name)]
+        later = [name for name in self.names[2:] if self.roles_by_name.get(name) == role and not self._is_setting(name)]
         if not later or self.required.intersection(later):
             return bool(later)
         name = self.names[position]
@@ -212,7 +226,7 @@ class Parameters:
 
     def _contradicts_position(self) -> bool:
         """Whether a name says that the first parameter is not the response, or the second not the answer."""
-        roles: list[str | None] = [*map(_ROLES.get, self.names), None, None]
+        roles: list[str | None] = [*map(self.roles_by_name.get, self.names), None, None]
         first, second, *_ = roles
         if first == "answer" and (second == "answer" or self.names[0] in _AMBIGUOUS):
             first = None
@@ -247,8 +261,8 @@ def _may_be_answer(name: str) -> bool:
     return bool(_SUGGESTS_ANSWER.search(name) or _SUGGESTS_EITHER.fullmatch(name))
 
 
-def _roles(names: Collection[str]) -> dict[str, Role]:
-    return {name: _ROLES[name] for name in names if name in _ROLES}
+def _is_empty_collection(value: Any) -> bool:
+    return isinstance(value, list | tuple | dict | set | frozenset) and not value
 
 
 def _is_variadic(parameter: inspect.Parameter) -> bool:

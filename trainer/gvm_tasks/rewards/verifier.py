@@ -4,15 +4,17 @@ import asyncio
 import math
 import threading
 from array import array
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from gvm_api.spec import JobSpec, RewardSpec
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.rewards.context import Context, Ending, Response
+from gvm_tasks.rewards.defaults import check_defaults
 from gvm_tasks.rewards.math.counted_nouns import last_user_text
 from gvm_tasks.rewards.part import Part
 from gvm_tasks.rewards.score import Score
@@ -22,6 +24,7 @@ from gvm_tasks.workers.text import CallError, Cause
 
 if TYPE_CHECKING:  # it loads NumPy, which workers do not need
     from gvm_tasks.datatypes.samples import Rollout
+    from gvm_tasks.prompts.problems import Problems
 
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
 
@@ -60,6 +63,7 @@ class Verifier:
         job: the job that the reward belongs to, whose credentials the workers do not get.
         services: makes responses wait during an outage of a judge. Without it, they are not judged.
         is_watched: whether workers note their connections, for `calls_service`.
+        pins: those of the run, which say how it calls a function.
 
     Example:
         with Verifier(RewardSpec(type="math")) as verifier:
@@ -76,8 +80,9 @@ class Verifier:
         services: Services | None = None,
         *,
         is_watched: bool = False,
+        pins: RunPins = NEW_RUN,
     ) -> None:
-        self.spec = reward
+        self.spec, self._pins = reward, pins
         self.checksum = ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self.columns: set[str] | None = set()
@@ -128,6 +133,19 @@ class Verifier:
     def needs_answer(self, columns: Collection[str] = ()) -> bool:
         """Whether a part gets the answer of a row with these columns."""
         return any(name == "answer" or name not in columns for name in self._answer_parameters)
+
+    def check_sets(self, sets: Iterable[Problems]) -> None:
+        """`check_columns` for each data set, with the parts that judge it."""
+        for each in sets:
+            self.check_columns(each.rows.columns, each.data.answer_field, source=each.rows.source, names=each.rewards)
+
+    def check_columns(
+        self, columns: Collection[str], answer_column: str, *, source: str, names: Sequence[str] = ()
+    ) -> None:
+        """Raise SpecError if a column of `source` would replace a default of one of these parts, or of any."""
+        if self._pins.keeps_defaults:
+            for name in names or self._parts:
+                check_defaults(self._parts[name], columns, answer_column, source=source)
 
     @property
     def penalised_failures(self) -> list[str]:
@@ -206,7 +224,9 @@ class Verifier:
 
     async def _open(self, hidden: Sequence[str], services: Services | None, is_watched: bool) -> None:
         for at, spec in enumerate(self.spec.resolved_parts):
-            self._parts[spec.name] = Part(self.spec, at, hidden, services, is_watched=is_watched)
+            self._parts[spec.name] = Part(
+                self.spec, at, hidden, services, is_watched=is_watched, passes_columns=self._pins.passes_columns
+            )
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
         self.inputs = "; ".join(info.inputs for info in infos if info.inputs)

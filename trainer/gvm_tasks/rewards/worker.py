@@ -5,7 +5,7 @@ import resource
 import socket
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
@@ -42,16 +42,19 @@ class RewardInfo(NamedTuple):
     """The parameter that gets the answer, unless the row has a column of that name. Empty without one."""
     inputs: str = ""
     """What a function's parameters get, in words."""
+    defaults: Mapping[str, str] = {}
+    """See `PythonReward.defaults`."""
+    is_from_factory: bool = False
 
 
 def load(
-    part: RewardPart, field: str, has_threads: bool, is_watched: bool = False
+    part: RewardPart, field: str, has_threads: bool, is_watched: bool = False, passes_columns: bool = True
 ) -> tuple[Callable[..., Any], RewardInfo]:
     """The handler of (completion, answer, context). Imports happen here, outside any response's time limit.
 
     For a function that takes lists, the arguments may also be the `Response`s of a group. The result is then a list,
     with a text in place of each score that is faulty. If a function `is_watched`, a call without arguments tells
-    whether it has connected to a server.
+    whether it has connected to a server. For `passes_columns`, see `RunPins`.
     """
     if is_watched:
         sys.addaudithook(_note_connection)
@@ -64,7 +67,7 @@ def load(
             return as_score(await service(*arguments))
 
         return ask, RewardInfo(columns=None)
-    reward = build_reward(part, field)
+    reward = build_reward(part, field, passes_columns=passes_columns)
     if isinstance(reward, PythonReward):
         info = RewardInfo(
             reward.checksum(),
@@ -72,6 +75,8 @@ def load(
             reward.convention.kind == "trl",
             next((name for name, role in reward.convention.roles.items() if role == "answer"), ""),
             ", ".join(f"{name} gets the {role}" for name, role in reward.convention.roles.items()),
+            reward.defaults(),
+            reward.is_from_factory,
         )
         if reward.is_async:
             return partial(_call_function, reward), info
@@ -86,7 +91,7 @@ def load(
     return partial(_call_built_in, part, reward), RewardInfo(answer_parameter="answer")
 
 
-def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
+def build_reward(spec: Judge, field: str = "reward", *, passes_columns: bool = True) -> Callable[..., object]:
     """The function of (completion, answer) for a spec, or for one of its parts, in this process.
 
     Raises:
@@ -108,7 +113,7 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
         case "regex":
             return RegexReward(spec.pattern or "", include_thinking=include_thinking)
         case "python":
-            return PythonReward(spec, field)
+            return PythonReward(spec, field, passes_columns=passes_columns)
         case _:
             raise SpecError(
                 f"{field}.type", f"{spec.type} is no function of a response and its answer", "use a Verifier"

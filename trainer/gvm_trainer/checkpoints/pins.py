@@ -9,9 +9,9 @@ from pathlib import Path
 from gvm_api.job_file.resolution import as_learner_continues
 from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_api.trial import TRIAL
+from gvm_api.trial import EVAL_RUN, TRIAL
 from gvm_runs.directory import RunDirectory
-from gvm_runs.inputs import pins_of_model, pins_of_run
+from gvm_runs.inputs import pins_of_evaluation, pins_of_run
 from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.restoring import job_in_mirror, pins_in_mirror
@@ -24,7 +24,8 @@ def find_pins(spec: JobSpec, run_dir: Path, mirror_outage: Callable[[], Abstract
         InvalidInputError, OutageError: see `pins_in_mirror`.
     """
     if os.environ.get(TRIAL) == "eval":
-        return pins_of_model(spec.model.path)
+        evaluated_run = os.environ.get(EVAL_RUN)
+        return pins_of_evaluation(spec, Path(evaluated_run) if evaluated_run else None)
     recorded = pins_of_run(RunDirectory(run_dir))
     if recorded is None and spec.storage.mirror is not None:
         with mirror_outage() as outage:

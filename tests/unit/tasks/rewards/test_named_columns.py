@@ -48,8 +48,8 @@ def received(parameters, row, *arguments, **settings):
 def test_parameters_get_their_cells_and_otherwise_keep_their_defaults(first, names, num_required, num, by_name, row):
     required, optional = names[:num_required], names[num_required : num_required + num]
     row = dict.fromkeys(required, 5) | row | {"answer": 7, "completion": "of the row", "response": "of the row"}
-    later = [*required, *(f"{name}='default'" for name in optional)]
-    expected = {name: "default" if row.get(name) is None else row[name] for name in optional}
+    later = [*required, *(f"{name}=''" for name in optional)]
+    expected = {name: "" if row.get(name) is None else row[name] for name in optional}
     expected |= {name: row[name] for name in required} | BEGINNINGS[first]
     assert received(", ".join([first, *["*"] * (by_name and bool(later)), *later]), row) == expected
 
