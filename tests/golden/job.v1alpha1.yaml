@@ -31,6 +31,7 @@ spec:
     systemPrompt: Please reason step by step, and put your final answer within \boxed{}.
     promptTemplate: '{prompt}'
     showTools: true
+    missingAnswers: [proof]
     useChatTemplate: true
     maxPromptTokens: 1024
     shuffle: true

@@ -1,5 +1,6 @@
 """Reads a data set as the learner will, and decides how a new job uses it."""
 
+import itertools
 import json
 import math
 import random
@@ -18,6 +19,7 @@ from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataOptions, 
 from gvm_cli.init.prompt import with_line_breaks
 from gvm_cli.init.table import Table
 from gvm_cli.init.task import read_task
+from gvm_tasks.prompts.copies.search import affordable_hold_out
 from gvm_tasks.prompts.evaluation_sets import placeholder_answer
 from gvm_tasks.prompts.file_checks import is_here
 from gvm_tasks.prompts.job_problems import evaluation_problems
@@ -162,7 +164,7 @@ def _with_evaluation(plan: DataPlan, training: Problems, total_rows: int, most: 
         distinct = counted(len(different), "different prompt")
         notes.append(f"{len(prompts):,} rows have only {distinct}, and the budget counts each of them once.")
     splits = _other_splits(training, notes) if is_here(training.data) else ()
-    for source, num_rows in (*splits, (training, num_different // 10)):
+    for source, num_rows in itertools.chain(splits, _own_rows(training, min(num_different // 10, most), total_rows)):
         share_read = num_read / total_rows if source is training else 1.0
         held_out = source.spread(math.ceil(share_read * min(num_rows, most)))
         kept = different.keys() - set(map(hash, held_out))
@@ -191,6 +193,12 @@ def _with_evaluation(plan: DataPlan, training: Problems, total_rows: int, most: 
         num_prompts=len(kept) * total_rows // num_read,
         notes=notes,
     )
+
+
+def _own_rows(training: Problems, num_rows: int, total_rows: int) -> Iterator[tuple[Problems, int]]:
+    """The training set with the number of rows that a run holds out of it, as far as the rows that were read tell."""
+    is_whole = len(training.rows.rows) == total_rows
+    yield training, affordable_hold_out(training, num_rows) if is_whole else num_rows
 
 
 def _other_splits(training: Problems, notes: list[str]) -> Iterator[tuple[Problems, int]]:

@@ -112,6 +112,10 @@ class DatasetSpec(DataSpec):
     sources: Inputs[Annotated[tuple[DataSource, ...], Field(max_length=32)]] = ()
     """Several data sets in place of `path`, mixed by weight."""
 
+    missing_answers: Learning[Annotated[tuple[Name, ...], Field(max_length=32)] | None] = UNSET
+    """Answers, such as `proof`, that mean that a row has none, also in evaluation sets. []: none. Unset: words that
+    recur among mathematical answers, and leaving out over 2 % is refused."""
+
     system_prompt: Learning[Template | None] = None
     """System message placed before the question, except in rows whose chat messages have one of their own. Without a
     chat template it becomes plain text, followed by an empty line. Unset: no system message."""

@@ -28,6 +28,10 @@ class SftSpec(SpecPart):
     reasoning_field: Learning[Name | None] = UNSET
     """Column with the reasoning that precedes the response."""
 
+    verdict_fields: Learning[Annotated[tuple[Name, ...], Field(max_length=8)] | None] = UNSET
+    """Columns in which false, 0 or less means that a row is not learned. []: none. Unset: those named like
+    `is_correct`, and leaving out over 2 % is refused."""
+
     steps: Learning[Positive]
     """Number of optimiser steps. Examples are drawn in random order, and again when all have been used."""
 

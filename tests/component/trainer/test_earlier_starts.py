@@ -51,7 +51,14 @@ def pins(job: GVMTrainingJob, run_dir: Path) -> RunPins:
 def test_the_checkpoints_of_each_release_show_what_it_fixed(tmp_path: Path, archive, left_out):
     run_dir = unpack(NEWEST.parent / f"{archive}.tar.gz", tmp_path) / "run"
     tokenizer = str(run_dir / "checkpoints/iteration-000004/model")
-    expected = RunPins(left_out=left_out, answer_words=None, is_new=False, tokenizer=tokenizer)
+    expected = RunPins(
+        left_out=left_out,
+        answer_words=None,
+        passes_columns=False,
+        keeps_defaults=False,
+        is_new=False,
+        tokenizer=tokenizer,
+    )
     assert pins(job_of(tmp_path), run_dir) == expected
     assert pins(job_of(tmp_path), tmp_path / "empty") == NEW_RUN
 

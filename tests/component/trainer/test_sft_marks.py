@@ -6,6 +6,7 @@ import pandas as pd
 import pytest
 from worked_examples import chat, examples_of, said, spelled, write
 
+from gvm_api.errors import refusals
 from gvm_trainer.sft.rows import NUMBER
 
 THINKING = chat("{% if m.reasoning_content %}<think>{{ m.reasoning_content }}</think>{% endif %}{{ m.content }}")
@@ -202,3 +203,54 @@ def test_training_prompts_may_have_parts_with_a_value():
 def test_a_mark_on_a_listed_tool_call_is_named():
     rows = [[Q, said("assistant", "7", tool_calls=calls)] for calls in (None, [{"name": "f", "weight": 0}])]
     assert "with the unknown key 'weight'" in " ".join(map(str, examples_of(rows, {}, chat()).warnings))
+
+
+def judged(column, values, sft=()):
+    """The number of examples that are learned, and the refusals."""
+    rows = marked(column, values, [f"r{at}" for at in range(len(values))])
+    examples = examples_of(rows, {f"spec/sft/{name}": value for name, value in dict(sft).items()}, chat())
+    return len(examples.rows.places), refusals(examples.warnings)
+
+
+@pytest.mark.parametrize(
+    ("column", "values", "num_marked"),
+    [
+        ("correct", [0, 1, 2, 3] * 25, 25),
+        ("human_verified", [True, False, False, False, False] * 20, 80),
+        ("is_correct", [False] * 3 + [True] * 97, 3),
+        ("is_correct", [False] + [True] * 9, 1),
+        ("label", [True, False] * 5, 5),
+        ("weight", [0, 70, 82], 1),
+    ],
+)
+def test_beyond_two_percent_the_job_says_whether_a_column_is_a_verdict(column, values, num_marked):
+    _, (refusal,) = judged(column, values)
+    assert f"{num_marked} example" in refusal.reason
+    assert f"spec.sft.verdictFields, as in [{column}], or write []" in refusal.fix
+    assert judged(column, values, {"verdictFields": [column]}) == (len(values) - num_marked, [])
+    assert judged(column, values, {"verdictFields": []}) == (len(values), [])
+
+
+@pytest.mark.parametrize(
+    ("column", "values", "sft", "num_learned"),
+    [
+        ("is_correct", [False] * 2 + [True] * 98, {}, 98),
+        ("kto_tag", [True, False] * 5, {}, 5),
+        ("weight", [1, 0] * 5, {}, 5),
+        ("sample_weight", [2, 0] * 5, {"verdictFields": []}, 5),
+        ("Grade", [1, 0, -3, 2], {"verdictFields": ["grade"]}, 2),
+    ],
+)
+def test_a_small_guess_and_a_mark_with_one_meaning_need_no_answer(column, values, sft, num_learned):
+    assert judged(column, values, sft) == (num_learned, [])
+
+
+def test_the_label_of_trls_unpaired_preferences_is_no_guess():
+    rows = [{"prompt": "q", "completion": f"r{at}", "label": at % 2 == 0} for at in range(10)]
+    examples = examples_of(rows, {"spec/sft/responseField": "completion"}, chat())
+    assert (len(examples.rows.places), refusals(examples.warnings)) == (5, [])
+
+
+def test_a_verdict_field_must_be_a_column():
+    with pytest.raises(ValueError, match=r"verdictFields: 'passed' is not a column"):
+        judged("correct", [1, 0], {"verdictFields": ["passed"]})

@@ -33,7 +33,15 @@ ELSEWHERE = {
     "reward.signature",
     *(
         f"sft.{name}"
-        for name in ("responseField", "contextFields", "reasoningField", "steps", "batchSize", "learningRate")
+        for name in (
+            "responseField",
+            "contextFields",
+            "reasoningField",
+            "verdictFields",
+            "steps",
+            "batchSize",
+            "learningRate",
+        )
     ),
     *(f"sft.dataset.{name}" for name in ("path", "config", "split", "limit")),
     *(f"sft.dataset.{name}Field" for name in ("prompt", "answer", "id", "image")),

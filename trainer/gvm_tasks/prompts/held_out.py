@@ -10,7 +10,7 @@ import random
 import re
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -19,9 +19,9 @@ from gvm_tasks.prompts.cells import Message
 from gvm_tasks.prompts.lists import is_in_longer_list
 from gvm_tasks.prompts.problems import Problem, Problems
 
-_UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
+UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
 """Thai, Japanese and Chinese have no spaces between words, so each character counts as one."""
-_WORD = re.compile(rf"[{_UNSPACED}]|[^\W_{_UNSPACED}]+")
+_WORD = re.compile(rf"[{UNSPACED}]|[^\W_{UNSPACED}]+")
 _TOKEN = re.compile(rf"\d+(?:[.,]\d+)+|{_WORD.pattern}|\S")
 _SENTENCE_END = re.compile(r"(?<=[.?!:])\s+|\s*\n\s*|(?<=。)|(?<=[?!])(?=[^\x00-\x7f])|(?<=[\d$]) (?=[A-Z][a-z])")
 _QUOTES = str.maketrans("‘’“”", "''\"\"")
@@ -38,8 +38,7 @@ _RESPONSE_CHARACTERS = 4000
 """So much of a response is searched. All of 100,000 long ones would take minutes, at every start of a run."""
 _NUM_COMPARED = 200
 """Rows of an evaluation set's file that show which sentences are its instruction."""
-_RECURRING, _FEWEST_RECURRENCES = 0.05, 5
-_MOST_COPIES = 0.05
+_FEWEST_RECURRENCES = 5
 
 
 class HeldOutQuestion(NamedTuple):
@@ -48,8 +47,6 @@ class HeldOutQuestion(NamedTuple):
     set_name: str
     number: int
     fingerprint: int
-    answer: str = ""
-    """If the match is a loose one, the answer that must confirm it."""
 
 
 class _Part(NamedTuple):
@@ -61,22 +58,17 @@ class _Part(NamedTuple):
 
 
 class HeldOutQuestions:
-    """The questions of evaluation sets, by the name of each set. `is_loose` also allows for `_source_instructions`."""
+    """The questions of evaluation sets, by the name of each set."""
 
-    def __init__(self, sets: Iterable[tuple[str, Problems]], *, is_loose: bool = False) -> None:
+    def __init__(self, sets: Iterable[tuple[str, Problems]]) -> None:
         self._questions: list[tuple[HeldOutQuestion, list[_Part]]] = []
         for name, problems in sets:
             shares = _shares_of_sentences(problems)
             common = {sentence for sentence, share in shares.items() if share > 0.5}
-            loose = common | _source_instructions(shares) if is_loose else common
             for problem in problems:
                 question, parts = HeldOutQuestion(name, problem.number, problem.fingerprint), _parts(problem, common)
                 if parts:
                     self._questions.append((question, parts))
-                # Rows that are put together from a few sentences would match each other.
-                is_unique = any(each not in shares for text in asked_texts(problem) for each in _sentences(text))
-                if is_unique and (shorter := _parts(problem, loose)) not in (parts, []):
-                    self._questions.append((question._replace(answer=_spelled(str(problem.answer))), shorter))
         runs = [_runs_of_question(parts) for _, parts in self._questions]
         known, counts = np.unique(np.concatenate([np.empty(0, np.int64), *(h for _, h in runs)]), return_counts=True)
         self._by_anchor: dict[int, dict[int, list[int]]] = defaultdict(dict)
@@ -123,20 +115,6 @@ class HeldOutQuestions:
         return candidates
 
 
-def copies_in(training: Problems, questions: HeldOutQuestions) -> Iterator[Problem]:
-    """The problems that ask one of these questions. One that many of them have is a part of their template."""
-    found = [(problem, asked) for problem in training if (asked := _confirmed(problem, questions))]
-    counts = Counter(question for _, asked in found for question in asked)
-    most = max(_MOST_COPIES * len(training.rows.numbers), _FEWEST_RECURRENCES)
-    return (problem for problem, asked in found if any(counts[question] <= most for question in asked))
-
-
-def _confirmed(problem: Problem, questions: HeldOutQuestions) -> set[tuple[str, int]]:
-    asked = questions.in_conversation(problem)
-    own = _spelled(str(problem.answer)) if asked else ""
-    return {(each.set_name, each.number) for each in asked if each.answer in own or own in each.answer}
-
-
 def asked_texts(problem: Problem) -> list[str]:
     """The user's messages, the columns that the template adds, and the digests of the images."""
     question = problem.question
@@ -149,7 +127,7 @@ class _Text:
     """A text in which questions are searched."""
 
     def __init__(self, text: str, *, is_response: bool = False) -> None:
-        self._text, self._is_response = _normalised(text), is_response
+        self._text, self._is_response = normalised(text), is_response
         self._tokens = list(_TOKEN.finditer(self._text))
         self._spelled = _spelled(text)
         starts = itertools.accumulate((len(token[0].casefold()) + 1 for token in self._tokens), initial=0)
@@ -206,7 +184,8 @@ def _ends_markup(text: str, token: re.Match[str]) -> bool:
     return re.search(r"(?:<\w\w+>|\*\*|\[\w\w+\])\Z", text[max(token.end() - 40, 0) : token.end()]) is not None
 
 
-def _normalised(text: str) -> str:
+def normalised(text: str) -> str:
+    """The text with one kind of quotes, of TeX delimiters, and of each character."""
     text = text if text.isascii() else unicodedata.normalize("NFKC", text).translate(_QUOTES)
     return _TEX_DELIMITER.sub("$", text)
 
@@ -217,7 +196,7 @@ def _without_stop(spelled: str) -> str:
 
 def _spelled(text: str) -> str:
     """The text's tokens in lower case, each between spaces."""
-    return f" {' '.join(_TOKEN.findall(_normalised(text))).casefold()} "
+    return f" {' '.join(_TOKEN.findall(normalised(text))).casefold()} "
 
 
 def _words(text: str) -> list[str]:
@@ -241,7 +220,7 @@ def _runs_of_question(parts: Sequence[_Part]) -> tuple[int, np.ndarray]:
 
 
 def _sentences(text: str) -> list[str]:
-    return [_spelled(sentence) for sentence in _SENTENCE_END.split(_normalised(text)) if sentence.strip()]
+    return [_spelled(sentence) for sentence in _SENTENCE_END.split(normalised(text)) if sentence.strip()]
 
 
 def _shares_of_sentences(problems: Problems) -> dict[str, float]:
@@ -252,11 +231,6 @@ def _shares_of_sentences(problems: Problems) -> dict[str, float]:
     counts = Counter(sentence for texts in questions for sentence in {s for text in texts for s in _sentences(text)})
     fewest = min(_FEWEST_RECURRENCES, max(len(questions) // 2, 1) + 1)
     return {sentence: count / len(questions) for sentence, count in counts.items() if count >= fewest}
-
-
-def _source_instructions(shares: Mapping[str, float]) -> set[str]:
-    """The sentences that may be the instruction of one source in a merged file: they recur, and have no number."""
-    return {sentence for sentence, share in shares.items() if share > _RECURRING and not re.search(r"\d", sentence)}
 
 
 def _parts(problem: Problem, common: set[str]) -> list[_Part]:

@@ -1,5 +1,6 @@
 """Opens all data sets of a job, and holds the evaluation rows out of training. It needs no tokenizer."""
 
+import json
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -12,8 +13,11 @@ from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import counted, quoted
 from gvm_runs.pins import NEW_RUN, RunPins
+from gvm_tasks.prompts.copies.search import affordable_hold_out, copies_in
 from gvm_tasks.prompts.evaluation_sets import default_split, evaluated_questions, placeholder_answer, rows_to_hold_out
-from gvm_tasks.prompts.held_out import HeldOutQuestions, copies_in
+from gvm_tasks.prompts.guesses import OVER_THE_LIMIT, is_over_limit
+from gvm_tasks.prompts.held_out import HeldOutQuestions
+from gvm_tasks.prompts.markers import bare
 from gvm_tasks.prompts.mixture import largest_draw, shares
 from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.row_images import RowImages
@@ -79,7 +83,25 @@ class JobProblems:
                         is_proved=judges_none,
                     )
                 )
-        return list(dict.fromkeys([*warnings, *self._placeholders(), *self._held_out_in_training()]))
+        warnings += [*self._guessed_markers(), *self._placeholders(), *self._held_out_in_training()]
+        return list(dict.fromkeys(warnings))
+
+    def _guessed_markers(self) -> Iterator[SpecProblem]:
+        """A word that many rows have may be a real answer, whose loss no score would show."""
+        if self.spec.dataset.missing_answers is not None or not self.pins.is_new:
+            return
+        sets = [each for each in (*self.training, *self.evaluation.values()) if not each.keeps_unanswered]
+        for problems in {(id(each.rows), each.data.answer_field): each for each in sets if each.markers}.values():
+            counts, num_rows = problems.count_markers(), len(problems.rows.numbers)
+            if is_over_limit(counts.total(), num_rows):
+                words = sorted(counts)
+                yield SpecProblem(
+                    "spec.dataset.missingAnswers",
+                    f"is unset, and {counts.total():,} of the {num_rows:,} rows of {problems.rows.source} have the "
+                    f"answer {' or '.join(map(repr, words))}, which may mark a missing one; {OVER_THE_LIMIT}",
+                    f"set it to {json.dumps(words, ensure_ascii=False)} to leave these rows out, or to [] to keep them",
+                    is_proved=True,
+                )
 
     def _placeholders(self) -> Iterator[SpecProblem]:
         """Public test splits often hide their answers behind one value, such as -1."""
@@ -123,7 +145,9 @@ def _note_markers(problems: Problems, spec: JobSpec, pins: RunPins, dataset: Dat
     """Users' own rewards may give such words a meaning."""
     names = problems.rewards or spec.reward.deciding_first
     deciding = next(part for part in spec.reward.resolved_parts if part.name == names[0])
-    if deciding.needs_answer and problems.data.answer_field:
+    if spec.dataset.missing_answers is not None:
+        problems.markers = frozenset(filter(None, map(bare, spec.dataset.missing_answers)))
+    elif deciding.needs_answer and problems.data.answer_field:
         problems.note_markers(dataset.system_prompt)
         problems.answer_words = problems.markers if pins.answer_words is None else frozenset(pins.answer_words)
         problems.markers -= problems.answer_words
@@ -168,12 +192,12 @@ def read_problems(
             )
     left_out = evaluated_questions(spec, evaluation.values()) if pins.left_out is None else frozenset(pins.left_out)
     held_out = frozenset(problem.texts for problems in evaluation.values() if problems.chosen for problem in problems)
-    own_choice = ((name, each) for name, each in evaluation.items() if each.chosen and pins.is_new)
-    chosen = HeldOutQuestions(own_choice, is_loose=True)
+    own_choice = [each for each in evaluation.values() if each.chosen and pins.is_new]
     for problems in training:
         problems.held_out, problems.left_out = held_out, left_out
-        if chosen:
-            problems.left_out |= {problem.gist for problem in copies_in(problems, chosen)}
+        if own_choice:
+            copies = replace(problems, chosen=sorted(copies_in(problems, own_choice)))
+            problems.left_out |= {problem.gist for problem in copies}
     return JobProblems(spec=spec, pins=pins, training=training, evaluation=evaluation, sets=sets, decisions=decisions)
 
 
@@ -202,7 +226,7 @@ def _decided(
     source = replace(training[at], keeps_unanswered=False)
     can_be_judged = source.data.answer_field or not any(part.needs_answer for part in _parts_for(source, spec))
     if can_be_judged and (num_rows := rows_to_hold_out(spec, at, source)):
-        num_rows = min(num_rows, data.limit or num_rows)
+        num_rows = affordable_hold_out(source, min(num_rows, data.limit or num_rows))
         say(f"the evaluation set {data.name} holds out {counted(num_rows, 'question')} of {source.rows.source}")
         return data.model_copy(update={"hold_out": num_rows})
     cause = f"{source.rows.source} has {'too few questions' if can_be_judged else 'no answers'} to hold any out"

@@ -27,10 +27,15 @@ _LEAST_SHARE = 0.02
 """A marker's smallest share of the answers that are words. Real words recur too in a large set, but each is rare."""
 
 
+def bare(answer: Any) -> str:
+    r"""A short answer in lower case, without wrapping such as \text{…}. Empty for any other."""
+    answer = answer[0] if isinstance(answer, list) and len(answer) == 1 else answer
+    return _WRAPPING.sub("", answer).strip().casefold() if isinstance(answer, str) and len(answer) < 60 else ""
+
+
 def as_word(answer: Any) -> str:
     r"""The answer in lower case if it is only a few words, as \text{Proof} is. Otherwise empty."""
-    answer = answer[0] if isinstance(answer, list) and len(answer) == 1 else answer
-    text = _WRAPPING.sub("", answer).strip().casefold() if isinstance(answer, str) and len(answer) < 60 else ""
+    text = bare(answer)
     return text if _WORDS.fullmatch(text) else ""
 
 

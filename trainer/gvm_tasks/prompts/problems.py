@@ -3,6 +3,7 @@
 import hashlib
 import json
 import zlib
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -17,7 +18,7 @@ from gvm_tasks.prompts import cells
 from gvm_tasks.prompts.cells import IMAGE_MARK, FinalCalls, Message, Tool
 from gvm_tasks.prompts.damage import damaged_command
 from gvm_tasks.prompts.image_columns import other_media_columns, unseen_images
-from gvm_tasks.prompts.markers import as_word, find_markers
+from gvm_tasks.prompts.markers import bare, find_markers
 from gvm_tasks.prompts.prefill import is_solution, without_prefill
 from gvm_tasks.prompts.row_images import RowImages, readable, without_bytes
 from gvm_tasks.prompts.rows import Rows
@@ -26,6 +27,7 @@ from gvm_tasks.prompts.template import Placeholder
 VARIABLES_COLUMN = "chat_template_kwargs"
 TOOLS_COLUMN = "tools"
 _FOR_CALLS = "only your own reward can judge calls: set spec.reward.type: python, or gvm init --reward module:function"
+_FOR_WORDS = "if such a word is a real answer, set spec.dataset.missingAnswers to the others, or to []"
 
 
 def cell_checksum(cell: Any) -> int:
@@ -106,7 +108,7 @@ class Problems:
     judges_calls: bool = True
     """Whether calls of tools can be an answer. A built-in reward only gets the text beside them."""
     markers: frozenset[str] = frozenset()
-    """Words that count as an empty answer. See `note_markers`."""
+    """Words that count as an empty answer: `dataset.missingAnswers`, or those of `note_markers`."""
     answer_words: frozenset[str] = frozenset()
     """Words that would be `markers`, if the run had not pinned them as answers."""
     chosen: Sequence[int] | None = None
@@ -167,7 +169,7 @@ class Problems:
                 f"{self.field_name}.answerField",
                 f"{self.rows.where(self.first_unanswered)}, column {self.data.answer_field!r} is {self._missing}, "
                 f"as in {self.num_unanswered} of {len(numbers)} rows",
-                fix,
+                f"{fix}; {_FOR_WORDS}" if self.markers else fix,
             )
 
     def note_markers(self, system_prompt: str | None) -> None:
@@ -179,6 +181,11 @@ class Problems:
             lambda number: f"{system_prompt or ''}\n{unmarked.wording(number)}",
             self.markers | self.answer_words,
         )
+
+    def count_markers(self) -> Counter[str]:
+        """How many rows have each of the `markers`."""
+        answers = (bare(self._answer(number)) for number in self.rows.numbers)
+        return Counter(answer for answer in answers if answer in self.markers)
 
     def wording(self, number: int) -> str:
         """The template and the texts of a row with an answer."""
@@ -222,7 +229,7 @@ class Problems:
         """
         rows, data = self.rows, self.data
         answer = self._answer(number) if data.answer_field else ""
-        answer = None if self.markers and as_word(answer) in self.markers else answer
+        answer = None if self.markers and bare(answer) in self.markers else answer
         if answer is None and not self.keeps_unanswered:
             return None
         answer = "" if answer is None else answer
@@ -325,7 +332,7 @@ class Problems:
         if self.num_unanswered:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
             first = self.rows.where(self.first_unanswered)
-            fix = "if such a word is a real answer, offer it in promptTemplate" if self.markers else ""
+            fix = _FOR_WORDS if self.markers else ""
             yield SpecProblem(
                 f"{self.field_name}.answerField",
                 f"{counted} left out because the answer is {self._missing}, first {first}",

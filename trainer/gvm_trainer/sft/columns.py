@@ -86,7 +86,7 @@ class Columns:
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
         self.tools = RowTools(spec, source, untaken)
-        self.marks = RowMarks(self._rows, untaken if column else (), self._some_responses)
+        self.marks = RowMarks(self._rows, untaken if column else (), self._some_responses, sft.verdict_fields)
 
     def _some_responses(self) -> dict[int, str]:
         responses = {}

@@ -42,25 +42,49 @@ def is_on(entries: Mapping[str, Any]) -> bool:
     return True
 
 
-class RowMarks:
-    """The marks among `columns` that judge the rows. `responses` gives the last turn of some rows, by number."""
+class GuessError(UnusableError):
+    """A row is left out for a column whose meaning neither a format nor the job defines."""
 
-    def __init__(self, rows: Rows, columns: Collection[str], responses: Callable[[], Mapping[int, str]]) -> None:
+
+class RowMarks:
+    """The marks among `columns` that judge the rows.
+
+    Args:
+        rows: the data set.
+        columns: those that the job does not use otherwise.
+        responses: gives the last turn of some rows, by number.
+        stated: `sft.verdictFields`, which takes the place of all guesses.
+    """
+
+    def __init__(
+        self,
+        rows: Rows,
+        columns: Collection[str],
+        responses: Callable[[], Mapping[int, str]],
+        stated: Collection[str] | None,
+    ) -> None:
+        self._certain = [name for name in columns if _is_defined_by_format(rows, name)]
+        if stated is not None:
+            named = [name for name in rows.columns if folded(name) in map(folded, stated)]
+            columns = self._certain = list(dict.fromkeys([*self._certain, *named]))
         self._weights = [name for name in columns if _key(name) in _WEIGHTS]
         self._binding = [name for name in columns if name in self._weights or _is_kto(rows, name, responses)]
-        """The columns whose meaning a format defines."""
+        """Weights and the labels of KTO, which also hold for a run that has begun."""
+        if stated is not None:
+            self._scores, self._verdicts = list[str](), [name for name in named if name not in self._binding]
+            return
         verdicts = [name for name in columns if _VERDICT.fullmatch(_key(name))]
         self._scores = [name for name in verdicts if _is_unbounded(rows, name)]
         self._verdicts = [name for name in verdicts if name not in self._scores and not _is_said(rows, name, responses)]
 
     def check(self, cells: Row) -> None:
         """Raise UnusableError if the row is marked as not to be learned."""
-        if error := _refusal(self._binding, cells):
+        if error := self._refusal(self._binding, cells):
             raise error
 
     def wrong(self, cells: Row) -> UnusableError | None:
         """Why the row is left out, if a verdict such as `is_correct: false` says that its response is wrong."""
-        return _refusal(self._verdicts, cells)
+        return self._refusal(self._verdicts, cells)
 
     def remarks(self, cells: Row) -> Iterator[Remark]:
         """The marks that have no effect. A reward model's score below 0 need not be a bad one."""
@@ -73,11 +97,28 @@ class RowMarks:
                 fix = "if their responses are bad, remove these rows, or give them weight: 0"
                 yield f"learned in spite of the mark {mark}", fix
 
+    def _refusal(self, columns: Collection[str], cells: Row) -> UnusableError | None:
+        marked = [name for name in columns if _bad_mark(name, cells)]
+        if not marked:
+            return None
+        name = next((name for name in marked if name in self._certain), marked[0])
+        fault = f"because of the mark {_bad_mark(name, cells)}"
+        if name in self._certain:
+            return UnusableError(fault, "")
+        fix = (
+            f"list the columns that judge the responses in spec.sft.verdictFields, as in [{name}], or write [] for none"
+        )
+        return GuessError(fault, fix)
 
-def _refusal(columns: Collection[str], cells: Row) -> UnusableError | None:
-    mark = next(filter(None, (_bad_mark(name, cells) for name in columns)), "")
-    fix = "if that column means something else, rename it"
-    return UnusableError(f"because of the mark {mark}", fix) if mark else None
+
+def _is_defined_by_format(rows: Rows, column: str) -> bool:
+    """Whether it is a mark in another trainer's files. A `weight` may be in kilograms, and a `label` a class."""
+    words = (_word(row.get(column)) for row in itertools.islice(rows.rows, _NUM_SEARCHED))
+    if _key(column) == "weight":
+        return all(re.fullmatch(r"|1|0(\.\d+)?|true|false", word) for word in words)
+    if _key(column) == "label":  # TRL's unpaired preferences
+        return {"prompt", "completion"} <= set(map(folded, rows.columns))
+    return _key(column) in (*_WEIGHTS, "kto_tag")
 
 
 def _is_unbounded(rows: Rows, column: str) -> bool:

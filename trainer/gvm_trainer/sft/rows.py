@@ -14,6 +14,7 @@ from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_api.wording import counted
 from gvm_runs.pins import NEW_RUN, RunPins
+from gvm_tasks.prompts.guesses import OVER_THE_LIMIT, is_over_limit
 from gvm_tasks.prompts.held_out import HeldOutQuestions
 from gvm_tasks.prompts.job_problems import sft_problems
 from gvm_tasks.prompts.order import PromptOrder
@@ -21,6 +22,7 @@ from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.rows import SFT_DATASET, open_rows
 from gvm_trainer.sft.column_names import RESPONSES, USUAL_CONVERSATIONS, has_questions, missing_column, response_column
 from gvm_trainer.sft.columns import EMPTY, Columns, WorkedRow
+from gvm_trainer.sft.marks import GuessError
 from gvm_trainer.sft.unusable import UnusableError
 
 Places = NDArray[np.int64]
@@ -41,6 +43,7 @@ class Faults:
     def __init__(self) -> None:
         self._rows: dict[tuple[str, str], list[str]] = defaultdict(list)
         self._left_out: dict[tuple[str, str], str] = {}
+        self._guessed: set[tuple[str, str]] = set()
 
     def add(self, where: str, fault: str, fix: str = "") -> None:
         """Note a row, once for each fault."""
@@ -51,6 +54,16 @@ class Faults:
         """Note a row that is not trained on."""
         self.add(where, fault := f"left out {error.fault}", error.fix)
         self._left_out[fault, error.fix] = error.fault
+        if isinstance(error, GuessError):
+            self._guessed.add((fault, error.fix))
+
+    def refuse_guesses(self, num_others: int) -> list[SpecProblem]:
+        """Turns the warnings about guesses into refusals, if they leave out too much beside so many other examples."""
+        num_guessed = sum(len(self._rows[key]) for key in self._guessed)
+        if not is_over_limit(num_guessed, num_guessed + num_others):
+            return []
+        warnings = [warning for key in sorted(self._guessed) for warning in rows_warning(self._rows.pop(key), *key)]
+        return [replace(each, reason=f"{each.reason}; {OVER_THE_LIMIT}", is_proved=True) for each in warnings]
 
     def causes(self, *, but: str = "") -> list[str]:
         """Why rows were left out, apart from the fault `but`. For the fix of an error about spec.sft."""
@@ -141,6 +154,9 @@ def worked_rows(
     if not places:
         raise _nothing_to_learn(sft, faults)
     warnings = [*sets[0].rows.remarks_on_files(field=SFT_DATASET), *sets[0].remarks()] if has_own_rows else []
+    causes = faults.causes()
+    if pins.is_new:
+        warnings += faults.refuse_guesses(num_others=(len(places) + len(held_out)) // 4)
     warnings += faults.warnings
     table = np.array(places, np.int64).reshape(-1, 4)
     order = PromptOrder(num_prompts=len(table), seed=spec.algorithm.seed).draw(len(table))
@@ -154,7 +170,7 @@ def worked_rows(
         held_out=np.array(held_out, np.int64).reshape(-1, 4),
         checksum=digest.hexdigest(),
         warnings=warnings,
-        causes=faults.causes(),
+        causes=causes,
     )
 
 
@@ -191,8 +207,13 @@ def _open_sets(
         sets, names = [sft_problems(training[0], rows, data)], [column]
     elif not any(names := [response_column(sft, problems.rows, problems.data) for problems in sets]):
         raise missing_column(RESPONSES, sft.response_field, sets[0].rows)
-    for field, named in (("contextFields", sft.context_fields or ()), ("reasoningField", [sft.reasoning_field])):
-        for name in filter(None, named):
+    by_field = {
+        "contextFields": sft.context_fields,
+        "reasoningField": [sft.reasoning_field] if sft.reasoning_field else None,
+        "verdictFields": sft.verdict_fields,
+    }
+    for field, named in by_field.items():
+        for name in named or ():
             if not any(problems.rows.has(name) for problems in sets):
                 fix = f"it has: {sets[0].rows.column_names}"
                 raise SpecError(f"spec.sft.{field}", f"{name!r} is not a column of {sets[0].rows.source}", fix)

@@ -52,7 +52,7 @@ def read(train, test=None, pins=NEW_RUN, dataset=(), **sections):
 @given(st.integers(18, 150), FORMS, MARKERS, st.randoms())
 def test_rows_with_markers_are_left_out_and_the_user_is_told(num, form, markers, random):
     rows = sums(num, form) + rows_with(markers)
-    trained, scored, (warning,) = read(random.sample(rows, len(rows)))
+    trained, scored, (warning, *_) = read(random.sample(rows, len(rows)))
     assert sorted(trained + scored) == sorted(row["answer"] for row in sums(num, form))
     assert f"{sum(markers.values())} rows are left out because the answer is empty or '" in str(warning)
 
@@ -62,7 +62,7 @@ def test_rows_with_markers_are_left_out_and_the_user_is_told(num, form, markers,
 def test_words_that_the_prompts_offer_stay(num, words, place):
     rows = sums(num) + rows_with(words, "Solve {}, or say {}." if place == "row" else "Solve {}.")
     offer = f"You may say {', '.join(words)}." + " {prompt}" * (place == "promptTemplate")
-    trained, scored, _ = read(rows, dataset={} if place == "row" else {place: offer})
+    trained, scored, _ = read(rows, dataset={} if place == "row" else {place: offer}, evaluation={"datasets": []})
     assert len(trained + scored) == len(rows)
 
 
@@ -143,3 +143,41 @@ def test_a_marker_that_first_appears_in_an_edited_evaluation_set_is_left_out():
 def test_a_set_whose_answers_are_mostly_none_of_the_classes_is_refused(answers, prompt, is_refused):
     *_, warnings = read(rows_with({"yes": 10, "no": 30}), rows_with(answers, prompt))
     assert bool(refusals(warnings)) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("num_marked", "num_rows", "is_refused"), [(2, 100, False), (3, 100, True), (100, 400, True), (2, 20, True)]
+)
+def test_beyond_two_percent_the_job_says_whether_a_word_is_an_answer(num_marked, num_rows, is_refused):
+    rows = sums(num_rows - num_marked) + rows_with({"Impossible": num_marked})
+    *_, warnings = read(rows)
+    assert len(refusals(warnings)) == is_refused
+    for refusal in refusals(warnings):
+        assert refusal.field == "spec.dataset.missingAnswers"
+        assert f"{num_marked} of the {num_rows} rows" in refusal.reason
+        assert '["impossible"]' in refusal.fix
+        assert "[]" in refusal.fix
+    for stated, num_kept in (([], num_rows), (["impossible"], num_rows - num_marked)):
+        trained, scored, warnings = read(rows, dataset={"missingAnswers": stated})
+        assert (len(trained + scored), refusals(warnings)) == (num_kept, [])
+
+
+def test_each_evaluation_set_has_its_own_limit():
+    train, test = sums(200) + rows_with({"proof": 2}), sums(220)[200:] + rows_with({"proof": 1}, "Other {}.")
+    (refusal,) = refusals(read(train, test)[2])
+    assert "1 of the 21 rows" in refusal.reason
+    assert len(read(train, test, dataset={"missingAnswers": ["proof"]})[1]) == 20
+
+
+def test_a_run_that_has_begun_keeps_its_rows_beyond_the_limit():
+    trained, scored, warnings = read(sums(30) + rows_with({"proof": 10}), pins=resumed_with({"answerWords": []}))
+    assert (len(trained + scored), refusals(warnings)) == (30, [])
+
+
+def test_stated_words_hold_for_any_reward_and_empty_answers_are_no_guess():
+    rows = sums(30) + rows_with({"N/A": 1, "-1": 2, "proof": 5, "": 5})
+    trained, scored, warnings = read(
+        rows, dataset={"missingAnswers": ["n/a", "-1"]}, reward={"type": "python", "function": "a:b"}
+    )
+    assert (len(trained + scored), refusals(warnings)) == (35, [])
+    assert not refusals(read(sums(30) + rows_with({"": 5}))[2])

@@ -1,0 +1,54 @@
+"""The copies of a hold-out, and the size of a hold-out that its copies allow."""
+
+import itertools
+import math
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+
+from gvm_tasks.prompts.copies.question import FEW_COPIES, MOST_COPIES, MOST_FORMS, Question
+from gvm_tasks.prompts.copies.rows import IndexedRows
+from gvm_tasks.prompts.held_out import HeldOutQuestions
+from gvm_tasks.prompts.problems import Problems
+
+_ROWS_AT_ONCE = 1024
+_MOST_LOST = 1 / 3
+"""The share of a data set that the default hold-out may take. It is not checked if `MOST_FORMS` cannot reach it."""
+
+
+def copies_in(training: Problems, held_out: Sequence[Problems]) -> set[int]:
+    """The numbers of the rows that ask one of the questions that have been held out."""
+    questions = HeldOutQuestions((str(at), each) for at, each in enumerate(held_out))
+    problems = [problem for each in held_out for problem in each]
+    rows = IndexedRows(training, problems)
+    asked_in: dict[int, set[tuple[str, int]]] = {}
+    texts = {problem.texts for problem in problems}
+    others = (problem for problem in training if problem.texts not in texts)  # `Problems` decides about equal ones
+    for batch in itertools.batched(others, _ROWS_AT_ONCE, strict=False):
+        rows.add(batch)
+        for problem in batch:
+            if asked := questions.in_conversation(problem):
+                asked_in[problem.number] = {(each.set_name, each.number) for each in asked}
+    # A question that many rows contain is a part of their template.
+    counts = Counter(itertools.chain.from_iterable(asked_in.values()))
+    most = max(MOST_COPIES * len(training.rows.numbers), FEW_COPIES)
+    copies = {number for number, asked in asked_in.items() if any(counts[question] <= most for question in asked)}
+    nearest = set[int]()
+    for problem in problems if rows.numbers else ():
+        question = Question(problem, rows)
+        copies.update(question.copies())
+        nearest.update(question.nearest)
+    shorter = HeldOutQuestions([("", replace(training, chosen=sorted(nearest - copies)))])
+    return copies | {inside.number for problem in problems for inside in shorter.in_conversation(problem)}
+
+
+def affordable_hold_out(problems: Problems, num_rows: int) -> int:
+    """How many rows to hold out, up to `num_rows`, so that their copies leave most of the data for training."""
+    total = len(problems.rows.numbers)
+    while num_rows > 1 and _MOST_LOST * total <= MOST_FORMS * num_rows:
+        held_out = replace(problems, chosen=sorted(problems.spread(num_rows).values()))
+        num_lost = num_rows + len(copies_in(replace(problems, keeps_unanswered=True), [held_out]))
+        if num_lost <= _MOST_LOST * total:
+            break
+        num_rows = max(math.floor(num_rows * _MOST_LOST * total / num_lost), 1)
+    return num_rows
