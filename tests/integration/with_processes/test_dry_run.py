@@ -236,6 +236,10 @@ def test_an_episode_is_played_with_the_tools_in_its_prompt_and_its_state_in_the_
     assert '"name": "guess"' in result.stderr
     assert "3+4= It is odd.<|im_end|>" in result.stderr
     assert "of_state 3, game 0.25" in result.stderr
+    Path("in_turn.py").write_text("ROOMS = iter('abc')\nclass Lock:\n    def reset(self): return next(ROOMS)\n")
+    refused = gvm("validate", model={"path": "model"}, environment={"class": "in_turn:Lock"})
+    assert refused.exit_code == 2, refused.output
+    assert "in_turn.ROOMS" in refused.stderr
 
 
 def test_code_that_may_only_work_in_the_cluster_is_not_refused():
