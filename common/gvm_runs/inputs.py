@@ -112,7 +112,8 @@ def pins_of_evaluation(spec: JobSpec, run_dir: Path | None) -> RunPins:
         return pins
     functions = [[part.function for part in each.reward.resolved_parts] for each in (spec, run.read_job().spec)]
     recorded = pins_of_run(run) if functions[0] == functions[1] else None
-    calling = recorded.model_dump(by_alias=False, include={"passes_columns", "keeps_defaults"}) if recorded else {}
+    of_rewards = {"passes_columns", "keeps_defaults", "has_call_answers"}
+    calling = recorded.model_dump(by_alias=False, include=of_rewards) if recorded else {}
     return pins.model_copy(update=calling)
 
 

@@ -23,6 +23,8 @@ class RunPins(Contract):
     """Whether a reward function of single values gets the columns that its parameters name."""
     keeps_defaults: bool = True
     """Whether a column that would replace the default of a reward's parameter is refused."""
+    has_call_answers: bool = True
+    """Whether the calls of tools with which a conversation ends are its answer, for the user's reward."""
 
     is_new: bool = True
     """False if the run has a checkpoint, or is being evaluated."""

@@ -56,6 +56,7 @@ def test_the_checkpoints_of_each_release_show_what_it_fixed(tmp_path: Path, arch
         answer_words=None,
         passes_columns=False,
         keeps_defaults=False,
+        has_call_answers=False,
         is_new=False,
         tokenizer=tokenizer,
     )

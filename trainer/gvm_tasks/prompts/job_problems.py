@@ -171,7 +171,7 @@ def read_problems(
     for problems, source in zip(training, spec.dataset.sources, strict=False):
         problems.source, problems.rewards = source.name, source.rewards
     for problems, dataset in zip(training, spec.dataset.sets, strict=True):
-        problems.judges_calls = _judges_calls(problems, spec)
+        problems.judges_calls = _judges_calls(problems, spec, pins)
         _note_markers(problems, spec, pins, dataset)
     sets, evaluation, decisions = [], {}, list[str]()
     for index, written in enumerate(spec.evaluation.datasets):
@@ -201,8 +201,9 @@ def read_problems(
     return JobProblems(spec=spec, pins=pins, training=training, evaluation=evaluation, sets=sets, decisions=decisions)
 
 
-def _judges_calls(problems: Problems, spec: JobSpec) -> bool:
-    return not any(part.is_built_in and part.needs_answer for part in _parts_for(problems, spec))
+def _judges_calls(problems: Problems, spec: JobSpec, pins: RunPins) -> bool:
+    has_built_in = any(part.is_built_in and part.needs_answer for part in _parts_for(problems, spec))
+    return pins.has_call_answers and not has_built_in
 
 
 def _decided(
@@ -249,7 +250,7 @@ def _evaluation_set(
     # Accuracy needs only the part that decides, and must not fall because another one fails.
     parts = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)
     problems.rewards = parts if spec.evaluation.metric == "reward" else parts[:1]
-    problems.judges_calls = _judges_calls(problems, spec)
+    problems.judges_calls = _judges_calls(problems, spec, pins)
     if problems.rows is not training[at or 0].rows or located.answer_field != training[at or 0].data.answer_field:
         _note_markers(problems, spec, pins, spec.dataset if at is None else spec.dataset.sets[at])
     if data.hold_out is not None:

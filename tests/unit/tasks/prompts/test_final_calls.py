@@ -7,6 +7,8 @@ import pyarrow.parquet as pq
 import pytest
 
 from gvm_api.spec import JobSpec
+from gvm_runs.inputs import pins_of_checkpoint
+from gvm_runs.pins import NEW_RUN
 from gvm_tasks.prompts.job_problems import read_problems
 
 OWN, BUILT_IN = {"type": "python", "function": "own:reward"}, {"type": "exact"}
@@ -14,7 +16,7 @@ PARSED = [{"type": "function", "function": {"name": "dim", "arguments": {"percen
 ENCODED = {"name": "dim", "arguments": '{"percent": 5}'}
 
 
-def problems_of(path, last_turns, reward, prompt_field="messages.prompt"):
+def problems_of(path, last_turns, reward, prompt_field="messages.prompt", pins=NEW_RUN):
     rows = [
         {"messages": [{"role": "user", "content": f"Dim {at}."}, {"role": "assistant", **turn}]}
         for at, turn in enumerate(last_turns)
@@ -25,7 +27,7 @@ def problems_of(path, last_turns, reward, prompt_field="messages.prompt"):
         path.write_text("".join(json.dumps(row) + "\n" for row in rows))
     dataset = {"path": str(path), "promptField": prompt_field, "answerField": "messages.answer"}
     spec = {"model": {"path": "policy"}, "dataset": dataset, "reward": reward, "evaluation": {"datasets": []}}
-    return read_problems(JobSpec.model_validate(spec)).training[0]
+    return read_problems(JobSpec.model_validate(spec), pins).training[0]
 
 
 @pytest.mark.parametrize(
@@ -63,3 +65,13 @@ def test_a_built_in_reward_gets_the_text_and_rows_without_one_are_left_out(tmp_p
 def test_a_refusal_names_the_calls_and_how_to_train_on_them(tmp_path, reward, prompt_field, fix):
     with pytest.raises(ValueError, match=f"calls of tools.*{fix}"):
         list(problems_of(tmp_path / "rows.jsonl", [{"tool_calls": PARSED}], reward, prompt_field))
+
+
+@pytest.mark.parametrize(
+    ("recorded", "answers"),
+    [({"lossUnit": 1.0}, ["5", "7"]), (NEW_RUN.recorded().model_dump(mode="json"), [PARSED, PARSED, "7"])],
+)
+def test_a_run_resumes_with_the_answers_that_it_began_with(tmp_path, recorded, answers):
+    pins = pins_of_checkpoint(b"{}", json.dumps({"pins": recorded}).encode())
+    turns = [{"tool_calls": PARSED}, {"content": "5", "tool_calls": PARSED}, {"content": "7"}]
+    assert [problem.answer for problem in problems_of(tmp_path / "rows.jsonl", turns, OWN, pins=pins)] == answers
