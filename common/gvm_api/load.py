@@ -166,8 +166,11 @@ def _with_suspend_alias(manifest: dict[str, Any]) -> dict[str, Any]:
 
 
 def _without_derived_nulls(spec: Any) -> Any:
-    """As for the API server, null leaves a field to its default. The spec is changed in place."""
-    for section, name in (path.split(".") for path in defaults.DERIVED):
+    """As for the API server, null leaves a field to its default. The spec is changed in place.
+
+    The nulls of automatic fields stay, because they also replace what a run has recorded.
+    """
+    for section, name in (path.split(".") for path in defaults.DERIVED if path not in defaults.AUTOMATIC):
         if isinstance(fields := found_at(spec, section), dict) and fields.get(name) is None:
             fields.pop(name, None)
     return spec

@@ -5,6 +5,7 @@ operator knowing, and a note would then give its settings to a new run.
 """
 
 from gvm_api.errors import SpecProblem
+from gvm_api.job_file.changes import ON_RESUME
 from gvm_api.job_file.resolution import as_learner_continues, kept_settings, resolve
 from gvm_api.spec import GVMTrainingJob
 
@@ -17,7 +18,7 @@ OF_THE_OPERATOR = (
 
 def lost_settings(job: GVMTrainingJob, record: GVMTrainingJob) -> list[SpecProblem]:
     """A warning for each recorded value that is not in effect, although the job of the pods leaves its field unset."""
-    resolved = resolve(job, record)
+    resolved = resolve(job, record, unset_is_null=ON_RESUME)
     lost = kept_settings(as_learner_continues(job, record), resolved)
     lost += [each for each in kept_settings(job, resolved) if each.field.removeprefix("spec.") in OF_THE_OPERATOR]
     return [

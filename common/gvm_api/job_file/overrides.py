@@ -19,6 +19,7 @@ from pydantic import BaseModel
 from gvm_api import limits, yaml_format
 from gvm_api.errors import SpecProblem
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.defaults import AUTOMATIC
 
 _KEY = r"(?:\\\.|[^.\[\]\s])+"
 _PATH = re.compile(rf"{_KEY}(?:\.{_KEY}|\[[0-9]{{1,6}}\])*")
@@ -100,8 +101,10 @@ def _with_value(part: Any, keys: Sequence[str], text: str, types: Sequence[Any],
     if path in ("metadata.labels", "metadata.annotations"):  # the models do not describe them
         types = [dict[str, str]]
     inner, below = [option for kind in types for option in _inner(kind, key)], f"{path}.{key}".lstrip(".")
+    # In these fields, null differs from leaving them out, which keeps a resumed run's value.
+    keeps_null = ".".join([below, *rest]).removeprefix("spec.") in AUTOMATIC
     if part is None:
-        if text == "null":  # a section that is only created for this would switch its feature on
+        if text == "null" and not keeps_null:  # a section that is only created for this would switch its feature on
             return None
         part = [] if any(get_origin(kind) is tuple for kind in types) else {}
     if isinstance(part, list):
@@ -111,7 +114,8 @@ def _with_value(part: Any, keys: Sequence[str], text: str, types: Sequence[Any],
     if not isinstance(part, dict):
         raise ValueError(f"{path} is {part!r}, which has no field {key}; set {path} itself")
     value = _with_value(part.get(key), rest, text, inner, path=below)
-    if value is None and (key in part or inner):  # an unknown field stays, so that validation names it
+    is_known = key in part or inner  # an unknown field stays, so that validation names it
+    if value is None and is_known and not keeps_null:
         return {name: child for name, child in part.items() if name != key}
     return {**part, key: value}
 

@@ -8,15 +8,19 @@ Each field has the first of these values:
 4. the fixed default of its model.
 
 Reading a job gives it 3 and 4, and remembers what it states. Nothing else may add a value that counts as stated.
+
+No number can ask for the default of a field in `defaults.AUTOMATIC`, so there `null` counts as a stated value. The API
+server drops a `null`, so in a cluster leaving such a field out means the same, whenever the field may change.
 """
 
 import re
 from typing import Any
 
 from pydantic import BaseModel
+from pydantic.alias_generators import to_snake
 
 from gvm_api.errors import SpecError
-from gvm_api.job_file.changes import Change, differences
+from gvm_api.job_file.changes import ON_RESUME, Change, differences
 from gvm_api.job_file.copies import is_hidden
 from gvm_api.migrations import staleness
 from gvm_api.migrations.first_release import filled_in_later
@@ -43,12 +47,21 @@ _DECIDED_BY_THE_DATA = re.compile(r"spec\.evaluation\.datasets\.[^.]+\.(holdOut|
 """A job leaves these open, so a new run may well get the same values."""
 
 
-def resolve(written: GVMTrainingJob, record: GVMTrainingJob | None) -> GVMTrainingJob:
-    """The job as it runs. `record` is the job that its run recorded, or None for a new run."""
+def resolve(
+    written: GVMTrainingJob, record: GVMTrainingJob | None, *, unset_is_null: Affects = Affects.NOTHING
+) -> GVMTrainingJob:
+    """The job as it runs.
+
+    Args:
+        written: the job as the user gave it.
+        record: the job that its run recorded, or None for a new run.
+        unset_is_null: for a job that has lost its nulls. An unset automatic field counts as null if it affects no more.
+    """
     if record is None:
         return written
     before = record.spec
     spec = _keeping(written.spec, before, "", None)
+    spec = _left_automatic(spec, written.spec, unset_is_null)
     batch_size = round(before.batch_size)
     if before.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == batch_size:
         spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
@@ -65,11 +78,31 @@ def resolve(written: GVMTrainingJob, record: GVMTrainingJob | None) -> GVMTraini
 
 def as_learner_continues(job: GVMTrainingJob, record: GVMTrainingJob) -> GVMTrainingJob:
     """The resolved job, except where its pods have been started otherwise. If that affects learning, it is refused."""
-    spec, started = resolve(job, record).spec, job.spec
+    started = job.spec
+    spec = resolve(job, record, unset_is_null=ON_RESUME).spec  # a learner's file has no nulls
     spec = _taking(spec, started, *OF_THE_PODS)
     if spec.longest_sequence > started.longest_sequence or spec.has_images != started.has_images:
         spec = _taking(spec, started, *OF_THE_REQUESTS)
     return job.model_copy(update={"spec": spec})
+
+
+def _left_automatic(spec: JobSpec, written: JobSpec, unset_is_null: Affects) -> JobSpec:
+    """The spec without the recorded numbers of the automatic fields that the job sets to null."""
+    for path in defaults.AUTOMATIC:
+        if value_at(written, path) is not None:
+            continue
+        if is_stated(written, path):  # it stays stated, because the result may be resolved again
+            spec = with_value(spec, path, None)
+        elif _effect_of(spec, path) <= unset_is_null:
+            spec = with_default(spec, path, None)
+    return spec
+
+
+def _effect_of(spec: JobSpec, path: str) -> Affects:
+    fields = type(section_at(spec, path)).model_fields
+    effect = declared_effect(fields[to_snake(path.rpartition(".")[2])])
+    assert effect is not None, path
+    return effect
 
 
 def _taking(spec: JobSpec, other: JobSpec, *paths: str) -> JobSpec:

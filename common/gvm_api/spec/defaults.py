@@ -33,6 +33,8 @@ USUAL_PROMPTS: Final = 1024
 """`promptsPerIteration` of a job that only states a budget per prompt."""
 USUAL_UPDATES: Final = 4
 """`updatesPerIteration` of a job on CPUs with a batch of at most the default size."""
+AUTOMATIC: Final = ("rollout.concurrency", "evaluation.everyIterations", "storage.checkpointEveryIterations")
+"""The fields whose default is no number: the run decides by its own times, and each server by its memory."""
 
 _WARMUP_STEPS = 10
 

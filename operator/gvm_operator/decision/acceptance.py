@@ -87,7 +87,9 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
     elif wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
-    job = resolution.resolve(wanted, started or kept_claim.recorded_job(observed, wanted))
+    record = started or kept_claim.recorded_job(observed, wanted)
+    changeable = changes.ON_RESUME if started is None else _changeable(observed, wanted)
+    job = resolution.resolve(wanted, record, unset_is_null=changeable)
     # A claim is only deleted with a job that says so itself.
     if (retention := wanted.spec.storage.claim_retention_policy) != job.spec.storage.claim_retention_policy:
         job = with_value(job, "spec.storage.claimRetentionPolicy", retention)
@@ -125,11 +127,16 @@ def _refusal_of_changes(observed: Observed, job: GVMTrainingJob, started: GVMTra
     if worst is None:
         return None
     effective = job.model_copy(update={"spec": changes.with_live_changes(started.spec, job.spec)})
-    is_at_rest = job.spec.suspend or not observed.pod_controllers
-    if worst.affects <= (changes.WHILE_SUSPENDED if is_at_rest else Affects.NOTHING):
+    if worst.affects <= _changeable(observed, job):
         return _misfit(job, started, effective)
     refusal = changes.NEVER if worst.affects > changes.WHILE_SUSPENDED else changes.SUSPEND_FIRST
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
+
+
+def _changeable(observed: Observed, job: GVMTrainingJob) -> Affects:
+    """The most that a field of a job that has started may affect, if it is to change now."""
+    is_at_rest = job.spec.suspend or not observed.pod_controllers
+    return changes.WHILE_SUSPENDED if is_at_rest else Affects.NOTHING
 
 
 def _misfit(job: GVMTrainingJob, valid: GVMTrainingJob, instead: GVMTrainingJob | None) -> Acceptance | None:

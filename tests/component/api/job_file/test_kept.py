@@ -22,11 +22,12 @@ from typer.testing import CliRunner
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
 from gvm_api.job_file.changes import differences
-from gvm_api.job_file.resolution import check_fits, kept_settings, resolve
-from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job
+from gvm_api.job_file.resolution import as_learner_continues, check_fits, kept_settings, resolve
+from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.outages import Outage
-from gvm_api.paths import value_at
+from gvm_api.paths import value_at, with_value
+from gvm_api.spec.defaults import AUTOMATIC
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_operator.children.manifests import job_file
@@ -69,6 +70,8 @@ def test_a_job_that_is_created_again_continues_with_the_run_s_settings(archive, 
     job = as_the_learner_runs(validate_job(upgraded_manifest(api_server.defaulted(written))))
     check_settings(job, RUN)
     recorded = RUN.read_job().spec
+    if "everyIterations" not in written["spec"].get("evaluation", {}):  # in a cluster, that is the same as null
+        recorded = with_value(recorded, "evaluation.everyIterations", None)
     for section in ("algorithm", "allocation", "dataset", "evaluation", "learner", "model", "reward"):
         assert getattr(job.spec, section) == getattr(recorded, section)
 
@@ -169,6 +172,16 @@ def test_the_limit_of_a_length_penalty_may_follow_that_of_the_responses():
     assert not list(limit_warnings(followed.spec, before.spec))
     (warning,) = limit_warnings(job(2048, 1024).spec, before.spec)
     assert "--set reward.arguments.max_completion_len=2048" in str(warning)
+
+
+@pytest.mark.parametrize("path", AUTOMATIC)
+def test_null_replaces_a_recorded_number_but_leaving_the_field_out_only_does_for_a_learner(path):
+    started, unset, null = (
+        validate_job(with_overrides(job_with({}), changes)) for changes in ([f"{path}=7"], [], [f"{path}=null"])
+    )
+    assert value_at(resolve(resolve(null, started), started).spec, path) is None
+    assert value_at(resolve(unset, started).spec, path) == 7
+    assert value_at(as_learner_continues(unset, started).spec, path) is None
 
 
 def test_what_the_data_decided_is_no_reason_for_a_warning():

@@ -57,6 +57,22 @@ def test_a_retired_value_can_be_replaced_by_its_successor_and_put_back(cluster, 
         assert verdict(cluster, operator) == ("Accepted", True)
 
 
+def test_a_removed_concurrency_is_automatic_again_once_it_may_change_and_an_interval_stays(cluster, operator, make_job):
+    def values():
+        assert verdict(cluster, operator) == ("Accepted", False)
+        started = started_job(operator.refresh().observed())
+        return [value_at(started, field) for field in LEFT_TO_THE_RUN]
+
+    start(cluster, operator, make_job, rollout={"concurrency": 64}, evaluation={"everyIterations": 3})
+    cluster.edit("rollout", concurrency=None)
+    cluster.edit("evaluation", everyIterations=None)
+    assert values() == [64, 3, None]
+    for is_suspended in (True, False):
+        cluster.patch("GVMTrainingJob", "default", "a", {"spec": {"suspend": is_suspended}})
+        operator.run(4)
+    assert values() == [None, 3, None]
+
+
 def as_0_13_0_stored(job):
     job = copy.deepcopy(job)
     job["spec"]["allocation"] = AllocationSpec().model_dump(mode="json", exclude_none=True)
