@@ -1,6 +1,7 @@
 """Lets the loop go on while a checkpoint is written, flushed and committed."""
 
 import asyncio
+import time
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from pathlib import Path
@@ -22,6 +23,8 @@ class BackgroundSave:
 
     def __init__(self) -> None:
         self._saving: asyncio.Task[None] | None = None
+        self.seconds = 0.0
+        """How long the last complete checkpoint took."""
 
     async def start(
         self, checkpoints: Checkpoints, state: LoopState, begin: Begin, *, on_saved: Callable[[], None]
@@ -37,7 +40,9 @@ class BackgroundSave:
             return written.result()
 
         async def save() -> None:
+            begun = time.monotonic()
             await asyncio.to_thread(checkpoints.save, state, write)
+            self.seconds = time.monotonic() - begun
             on_saved()
 
         self._saving = asyncio.create_task(save())

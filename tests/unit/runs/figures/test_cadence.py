@@ -2,6 +2,7 @@
 
 import math
 import random
+from itertools import pairwise
 
 import pytest
 
@@ -28,7 +29,7 @@ def job_of(num_iterations, storage=(), **evaluation):
     return validate_job(kind | {"metadata": {"name": "job"}, "spec": spec})
 
 
-def simulate(spec, work, evaluation, checkpoint, *, factor=lambda _: 1.0, asked=()):
+def simulate(spec, work, evaluation, checkpoint, *, factor=lambda _: 1.0, asked=(), writing=0.0, outages=()):
     """The records of a run, decided as the loop does. `asked` are the iterations that the collapse guard evaluates."""
     lines, pacing, elapsed = [], [], 0.0
 
@@ -42,7 +43,9 @@ def simulate(spec, work, evaluation, checkpoint, *, factor=lambda _: 1.0, asked=
     for at in range(spec.algorithm.max_iterations + 1):
         is_due = Cadence.measured(spec, pacing).evaluates_after(at) if at else spec.evaluation.before_training
         seconds = {"train": bool(at) * work * factor(at), "evaluate": (is_due or at in asked) * evaluation * factor(at)}
-        if at and Cadence.measured(spec, [*pacing, record(at, seconds)]).checkpoints_after(at):
+        seconds["evaluate"] += dict(outages).get(at, 0)
+        cadence = Cadence.measured(spec, [*pacing, record(at, seconds)], writing_seconds=writing)
+        if at and cadence.checkpoints_after(at):
             seconds["checkpoint"] = checkpoint
         lines.append(record(at, seconds))
         pacing, elapsed = pacing_records([*pacing, lines[-1]]), lines[-1].elapsed_seconds
@@ -79,7 +82,7 @@ def test_a_crash_loses_little_and_neither_step_exceeds_its_share(seed):
         has_unmeasured_evaluation = before < evaluated[0] <= after
         assert unsaved < 40 * MINUTE or after == before + 1 or has_unmeasured_evaluation
 
-    if len(evaluated) > 2:
+    if len(evaluated) > 3:  # two measure the time, and one is the last
         # An evaluation is planned with the time of the one before, which falls short if responses double in length.
         allowed = (1.5 if growth else 1.05) * max(0.1 * total, 5 * MINUTE)
         assert spent("evaluate", lines) < allowed
@@ -115,7 +118,28 @@ def test_a_run_of_days_saves_every_iteration_and_evaluates_as_planned():
 
 
 def test_half_an_hour_counts_for_more_than_the_share_of_a_slow_checkpoint():
-    assert having("checkpoint", simulate(job_of(100).spec, MINUTE, 1, 10 * MINUTE)) == [5, 34, 63, 92, 100]
+    assert having("checkpoint", simulate(job_of(100).spec, MINUTE, 1, 10 * MINUTE)) == [5, 24, 43, 62, 81, 100]
+
+
+@pytest.mark.parametrize(("writing", "interval"), [(0, 6), (10 * MINUTE, 4), (25 * MINUTE, 6), (9 * HOUR, 7)])
+def test_the_half_hour_includes_the_writing_but_training_does_not_wait_for_one_checkpoint_after_another(
+    writing, interval
+):
+    lines = simulate(job_of(100).spec, 4 * MINUTE, 1, 3 * MINUTE, writing=writing)
+    saved = having("checkpoint", lines)
+    assert max(after - before for before, after in pairwise(saved)) == interval
+
+
+@pytest.mark.parametrize("minutes", [2, 5, 10])
+@pytest.mark.parametrize("at", [0, 5, 10, 50])
+def test_one_outage_does_not_space_the_later_evaluations(at, minutes):
+    lines = simulate(job_of(100).spec, MINUTE, 20, 1, outages={at: minutes * MINUTE})
+    assert having("evaluate", lines) == list(range(0, 101, 5))
+
+
+def test_evaluations_that_stay_slow_are_spaced_from_the_second_on():
+    lines = simulate(job_of(100).spec, MINUTE, 20, 1, outages=dict.fromkeys([10, 15, 100], 10 * MINUTE))
+    assert having("evaluate", lines) == [0, 5, 10, 15, 100]
 
 
 def test_a_stated_interval_holds_whatever_it_costs_and_so_does_a_recorded_one():
