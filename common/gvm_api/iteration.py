@@ -715,6 +715,10 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     eval: dict[str, EvaluationScore | None] | None = None
     """Results by evaluation set, in the order of the job; null if no evaluation was due."""
 
+    eval_replaced: tuple[dict[str, EvaluationScore], ...] | None = None
+    """Only if the model was evaluated again after a change of the limit, the reward or the evaluation set: the earlier
+    values of `eval`, oldest first. The first is empty if no evaluation was due."""
+
     sft: SftRecord | None = None
     """The supervised fine-tuning. Only in iteration 0 of a job with `sft`."""
 
@@ -768,6 +772,11 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     def scores(self) -> dict[str, EvaluationScore]:
         """Results by evaluation set; empty if there were none."""
         return {name: score for name, score in (self.eval or {}).items() if score is not None}
+
+    @property
+    def has_collapsed(self) -> bool:
+        """Whether the learner found a collapse after this iteration."""
+        return "last_good_checkpoint" in self.model_fields_set
 
     @property
     def num_judged(self) -> int:

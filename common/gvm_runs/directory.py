@@ -80,6 +80,10 @@ class RunDirectory:
         """Each prompt's accuracy in the evaluation after an iteration, and a few responses."""
         return self.evaluations / f"{iteration:06}.json"
 
+    def replaced_evaluation(self, file: Path, number: int) -> Path:
+        """Where a file of an evaluation is kept once the model is evaluated again. They are numbered from 1."""
+        return self.evaluations / f"{file.stem}.replaced-{number}{file.suffix}"
+
     def preview_file(self, iteration: int) -> Path:
         """Some samples of an iteration, as in latest_samples.json. The live page's server cannot read Parquet."""
         return self.previews / f"{iteration:06}.json"

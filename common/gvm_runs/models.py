@@ -55,13 +55,16 @@ class RunModels:
         """The model for best, final, latest or an iteration. Without any, `GoodModels.default`.
 
         Raises:
-            NoSuchModelError: it was not kept, or the run has been trained beyond its final model.
+            NoSuchModelError: it was not kept, or the run has been trained beyond its final model. Or none is named,
+                and the records cannot tell which is the best.
         """
         if not self.iterations:
             raise NoSuchModelError("the run has no checkpoint yet")
         if asked is None:
             if (default := self.good.default(self.iterations)) is None:
                 raise NoSuchModelError(self.lack_of_good_model)
+            if self.doubt:
+                raise NoSuchModelError(self.doubt)
             return (
                 self.choose("latest") if default.role == "latest" else self._model_at(default.iteration, default.role)
             )
@@ -89,6 +92,20 @@ class RunModels:
             fix = "correct that and train again"
         return f"the run has no good model, because {why}; {fix}, or ask for the final model by name"
 
+    @property
+    def doubt(self) -> str:
+        """A message that an earlier model may be far better than the default, with the ways on. Empty if none may."""
+        earlier, default = self.good.stronger_unbeaten(self.iterations), self.good.default(self.iterations)
+        if earlier is None or default is None or default.score is None:
+            return ""
+        metric = self.spec.evaluation.metric
+        before, now = self.good.unbeaten[earlier].value(metric), default.score.value(metric)
+        return (
+            f"the best model is not known, because iteration {earlier} scored {before:.3f} under earlier settings, "
+            f"iteration {default.iteration} scores {now:.3f} under the current ones, and they were never compared; "
+            f"name one, as in gvm export --checkpoint {earlier}, or compare them with gvm eval --model"
+        )
+
     def described_in(self, status: JobStatus) -> JobStatus:
         """The status of the finished run, with its default model. Without one, it has failed, and says why."""
         lack, model = self.lack_of_good_model, default_model(self.good, self.iterations)
@@ -102,7 +119,7 @@ class RunModels:
         if collapse := self.good.collapse:
             collapsed = condition(type="Learning", status="False", reason=COLLAPSED, message=collapse.evidence)
             return status.model_copy(update={"conditions": (collapsed,)})
-        return status
+        return status.model_copy(update={"message": self.doubt}) if self.doubt else status
 
     @cached_property
     def iterations(self) -> list[int]:

@@ -37,16 +37,17 @@ def test_the_step_at_a_new_limit_is_neither_a_collapse_nor_a_gain():
     command("run", "job.yaml", changes={LENGTH: 5, "storage.checkpointEveryIterations": 3, "storage.keepLast": 3})
     command("resume", RUN.path, "--iteration", 3, changes={LIMIT: 8, LENGTH: 9})  # too few for any answer
     run = read_run(RUN.path)
-    assert run.lines[3].scores["heldout"].accuracy > 0.5 > 0.1 > run.lines[9].scores["heldout"].accuracy
+    assert run.lines[3].eval_replaced[0]["heldout"].accuracy > 0.5
+    assert max(run.lines[at].scores["heldout"].accuracy for at in (0, 3, 9)) < 0.1
     assert "Collapsed" not in [finding.reason for finding in findings(run.job.spec, run.lines)]
     # The checkpoint had the samples of iteration 4.
     assert [line.task == run.lines[1].task for line in run.lines[4:6]] == [True, False]
-    assert [line.iteration for line in run.lines if line.scores] == [0, 3, 4, 6, 9]
+    assert [line.iteration for line in run.lines if line.scores] == [0, 3, 6, 9]
 
     grown = command("resume", RUN.path, changes={LIMIT: 60, LENGTH: 12})
     assert "microBatchTokens is raised to 70" in grown.stderr
     closing = " ".join(grown.stdout.split())
-    assert "only scores from iteration 10 on count" in closing
+    assert "evaluated again" in closing
     assert ("no measurable change" in closing, "at first" in closing) == (True, False)
     assert [switch.text for switch in read_run(RUN.path).switches] == [
         f"after iteration 3: {LIMIT} 44 → 8",

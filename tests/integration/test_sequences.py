@@ -20,7 +20,6 @@ from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.checksums import SUMS, write_sums
-from gvm_runs.verdicts.good_models import GoodModels
 
 RUN = RunDirectory(Path("runs/sums"))
 JUDGE = {"reward": {"type": "python", "function": "judge:score", "workers": 1, "timeoutSeconds": 60}}
@@ -216,12 +215,11 @@ def test_scores_on_an_earlier_evaluation_set_affect_neither_stopping_nor_the_bes
     write_set("unreachable")
     resumed = succeeds("resume", RUN.path, "--set=algorithm.maxIterations=9", "--set=evaluation.stop.patience=2")
     assert "the rows of test have changed, so its earlier scores do not count" in resumed.log
-    first, *later = [line.scores["test"].accuracy for line in RUN.read_metrics().records[1:]]
-    assert (first > 0, later) == (True, [0, 0, 0])
-    assert RUN.best_model.samefile(RUN.checkpoint(4) / "model")
-    assert "the best model of sums, from iteration 4" in succeeds("export", RUN.path, "out").stdout
-    assert GoodModels(RUN.read_job().spec, RUN.read_metrics().records).last_good == 3, "kept to go back to"
-    assert list(RUN.find_checkpoints()) == [1, 3, 4], "the best on the earlier set is not lost"
+    first, *_ = lines = RUN.read_metrics().records[1:]
+    assert first.eval_replaced[0]["test"].accuracy > 0
+    assert [line.scores["test"].accuracy for line in lines] == [0, 0, 0]
+    assert RUN.best_model.samefile(RUN.checkpoint(3) / "model")
+    assert "the best model of sums, from iteration 3" in succeeds("export", RUN.path, "out").stdout
 
 
 @pytest.mark.slow
@@ -235,13 +233,11 @@ def test_scores_of_a_lenient_reward_count_for_nothing_once_it_is_corrected(is_of
         assert "code" not in RUN.metrics.read_text()
     Path("judge.py").write_text("def score(completion, answer):\n    return len(completion) / 1000  # corrected\n")
     table = " ".join(succeeds("resume", RUN.path, "--set=algorithm.maxIterations=3").stdout.split())
-    changed = "the code of the reward or the environment has changed, so only scores from iteration 2 on count"
+    changed = "the code of the reward or the environment has changed, so the models of iterations 0, 1 were evaluated"
     assert changed in table
     assert "a decline" not in table
     assert "the best model of sums, from iteration 3" in succeeds("export", RUN.path, "out").stdout
     assert changed in Path("out/README.md").read_text()
-    assert GoodModels(RUN.read_job().spec, RUN.read_metrics().records).last_good == 1
-    assert list(RUN.find_checkpoints()) == [1, 2, 3], "2 may yet turn out to be good"
 
 
 @pytest.mark.slow

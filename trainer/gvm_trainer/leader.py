@@ -151,6 +151,7 @@ async def _build_loop(
         run_dir=setup.settings.run_dir,
         checkpoints=setup.checkpoints,
         inputs=inputs,
+        task=task_fingerprint(spec, inputs.code),
         pins=setup.pins,
         repeats_sft=setup.repeats_sft,
         mirror=mirror,
@@ -199,9 +200,7 @@ async def _build_loop(
             code=inputs.code_fingerprint,
         ),
         checkpointer=checkpointer,
-        guard=CollapseGuard(
-            spec=spec, task=task_fingerprint(spec, inputs.code), checkpointer=checkpointer, reporter=reporter
-        ),
+        guard=CollapseGuard(spec=spec, checkpointer=checkpointer, reporter=reporter),
         sft=SftPhase(data.examples, collective, reporter) if data.examples else None,
         reporter=reporter,
         warnings=[

@@ -44,6 +44,7 @@ from gvm_trainer.sft.phase import VERSION_BEFORE_SFT, SftPhase
 from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.steps.collapse_guard import CollapseGuard
 from gvm_trainer.steps.evaluation import Evaluator
+from gvm_trainer.steps.reevaluation import Reevaluation
 from gvm_trainer.steps.update import Updater
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
@@ -74,8 +75,14 @@ class TrainingLoop:
             StoppedError: the process was asked to stop, and has saved what it could.
             InvalidInputError: the reward does not work, or the run cannot learn.
         """
-        state = await self.checkpointer.restore()
+        reevaluation = Reevaluation(
+            evaluator=self.evaluator, checkpointer=self.checkpointer, policy_sync=self.policy_sync
+        )
+        reevaluated = await reevaluation.run()
+        state = await self.checkpointer.restore(reevaluated)
         self.reward_watch.correctness.recall(self.reporter.relevant)
+        if reevaluated:
+            await self._judge_again(state, self.reporter.relevant[-1])
         await self._start(state)
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError), closing(self.upcoming), ExitStack() as at_end:
@@ -199,11 +206,12 @@ class TrainingLoop:
         reporter, batch = self.reporter, self.reward_watch.reported(batch)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
         rejections = await asyncio.to_thread(self.reward_watch.rejections, batch)
-        task = state.earlier_tasks.pop(state.iteration, self.guard.task)
+        task = state.earlier_tasks.pop(state.iteration, self.checkpointer.task)
         line = line.model_copy(update={"rejections": rejections, "task": task})
         if not scores and (self.evaluator.has_other_set(state) or self.guard.wants_evaluation(state, line)):
             line = line.model_copy(update={"eval": await self._evaluate(state)})
-        cadence = Cadence.measured(self.spec, [*reporter.pacing, reporter.with_times(line, state)])
+        pacing = [*reporter.pacing, reporter.with_times(line, state)]
+        cadence = Cadence.measured(self.spec, pacing, writing_seconds=self.checkpointer.saving.seconds)
         is_saved = state.best_iteration == state.iteration or cadence.checkpoints_after(state.iteration)
         line = await self.guard.observe(state, self.reward_watch.correctness.noted_in(line), is_saved=is_saved)
         if failure := self.guard.failure(state, line):  # without a checkpoint, so that a restart cannot succeed
@@ -257,11 +265,13 @@ class TrainingLoop:
         elif self.evaluator.is_overdue(state) or self.guard.wants_evaluation(state):
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)
-            line = self.reward_watch.correctness.noted_in(
-                self.reporter.relevant[-1].model_copy(update={"eval": scores})
-            )
-            self.reporter.add_scores(await self.guard.observe(state, line))
-            await self.checkpointer.prune(state)
+            await self._judge_again(state, self.reporter.relevant[-1].model_copy(update={"eval": scores}))
+
+    async def _judge_again(self, state: RunState, line: IterationRecord) -> None:
+        """Replace the newest record of a resumed run by this one, with the verdict that follows from new scores."""
+        line = await self.guard.observe(state, self.reward_watch.correctness.noted_in(line))
+        self.reporter.add_scores(line)
+        await self.checkpointer.prune(state)
 
     def _ends_early(self, state: RunState, *unwritten: IterationRecord) -> bool:
         return self.guard.verdict(state, *unwritten).ends_run or bool(self.evaluator.early_stop_message(state))

@@ -1,11 +1,11 @@
 """Where a run stands between two iterations."""
 
 import time
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from gvm_api.iteration import EvaluationScore, IterationRecord, SftRecord
 from gvm_api.spec import EvaluationSpec
-from gvm_runs.figures.evaluations import scores_of
 from gvm_runs.verdicts.best import best_of
 from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_tasks.prompts.mixture import MixtureOrder
@@ -31,8 +31,6 @@ class RunState:
     """The records that have scores."""
     best_iteration: int | None = None
     """The checkpoint to keep as the best."""
-    former_best_iteration: int | None = None
-    """The best iteration before the evaluation set or the reward last changed. Kept too, as it may still be better."""
     started: float = field(default_factory=time.monotonic)
     """When the run would have started on the monotonic clock, had it never been interrupted."""
 
@@ -50,11 +48,9 @@ class RunState:
     def note_scores(self, scores: dict[str, EvaluationScore], evaluation: EvaluationSpec) -> None:
         """Remember this iteration's scores, and the iteration itself if it is the best so far."""
         self.evaluations.append(IterationRecord(iteration=self.iteration, eval=scores))
-        if (best := best_of(self.evaluations, evaluation)) is not None:
-            self.choose_best(best.latest_among({self.best_iteration, self.iteration}) or best.iteration, evaluation)
+        self.choose_best([self.iteration], evaluation)
 
-    def choose_best(self, iteration: int, evaluation: EvaluationSpec) -> None:
-        """Replace the best iteration. If the previous one's score no longer counts, it becomes the former best."""
-        if self.best_iteration not in (None, *scores_of(self.evaluations, evaluation.datasets[0].name)):
-            self.former_best_iteration = self.best_iteration
-        self.best_iteration = iteration
+    def choose_best(self, iterations: Collection[int], evaluation: EvaluationSpec) -> None:
+        """Let these iterations compete with the best one, which may only exist in the mirror."""
+        if best := best_of(self.evaluations, evaluation, among={self.best_iteration, *iterations}):
+            self.best_iteration = best.iteration

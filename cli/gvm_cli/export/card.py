@@ -254,7 +254,7 @@ def evaluation(
                 parts.append(f"{initial.value(metric):.3f} before SFT")
             parts += [f"{values[0]:.3f} {start_label(records)}"] if 0 in values and chosen.iteration else []
             # A choice by one metric favours the other one too.
-            is_best = chosen.role in ("best", "best good") and index == 0
+            is_best = chosen.role in ("best", "best good", "best kept") and index == 0
             if difference := change(run, records, data.name, chosen.iteration, metric=metric, is_best=is_best):
                 parts += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]
             elif is_best and len(values.keys() - {0}) > 1:

@@ -25,7 +25,7 @@ from gvm_cli.records.figures import duration
 from gvm_cli.terminal import printable
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.summary import iteration_warnings, summary_line
-from gvm_runs.figures.stages import stage_name
+from gvm_runs.figures.stages import REEVALUATION, stage_name
 from gvm_runs.figures.time_left import seconds_left
 from gvm_runs.verdicts.judgement import findings
 
@@ -181,6 +181,8 @@ class Display:
             return status.phase.lower()
         fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} % done"
         stage = stage_name(progress.stage) + fraction
+        if progress.stage == REEVALUATION:
+            return stage
         if progress.sft is not None and not self._seen:
             return f"SFT {progress.sft.text}" if progress.stage == "sft" else f"SFT step {progress.sft.step}: {stage}"
         if not self._seen and not progress.iteration:

@@ -40,10 +40,11 @@ def closing_rows(
     read = [f"gvm samples {run.path} --eval"] if run.find_evaluations() else []
     restarts = [f"{counted(num_restarts, 'restart')} of the learner"] if num_restarts else []
     has_one_reward = not code_change(lines) and len(with_current_reward(trained)) == len(trained)
+    warnings = [finding.text for finding in _findings(run, job.spec, lines)]
     rows = {
         "SFT": "\n".join([sft_summary(lines).replace(", ", "\n"), *_limits_of_other_sets(lines)]),
         **_held_out_rows(run, job.spec, lines),
-        "warning": "\n".join(finding.text for finding in _findings(run, job.spec, lines)),
+        "warning": "\n".join(filter(None, [*warnings, RunModels(run, job.spec).doubt])),
         **(_training_rows(trained, has_one_reward=has_one_reward) if trained else {}),
         "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
@@ -156,7 +157,9 @@ def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) ->
         return ""
     name, metric, iteration = spec.evaluation.datasets[0].name, spec.evaluation.metric, best.iteration
     path = run.best_model if run.best_model.resolve() == best.model.resolve() else best.model
-    values, label = values_of(lines, name, metric), scores_of(lines, name)[iteration].label(metric)
+    if iteration not in (values := values_of(lines, name, metric)):  # no later evaluation was conclusive
+        return f"{path}\niteration {iteration}, by a score from before the settings changed"
+    label = scores_of(lines, name)[iteration].label(metric)
     parts = [str(path), f"iteration {iteration}, {label} {values[iteration]:.3f} on {name}"]
     if iteration == 0:
         parts.append("the result of SFT, because no iteration has left a good model")

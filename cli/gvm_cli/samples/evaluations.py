@@ -25,8 +25,8 @@ def evaluation_files(run_dir: Path, asked: str | None, source: str | None) -> tu
     if files := run.find_evaluations():
         files = choose(files, asked, what="evaluations") if asked else files
         lines = [line for line in run.read_metrics().records if min(files) <= line.iteration <= max(files)]
-        outdated, remark = _last_superseded(lines, source)
-        first = min((iteration for iteration in files if iteration > outdated), default=max(files))
+        outdated, remark = _superseded(lines, source)
+        first = min(files.keys() - outdated, default=max(files))
         return files if asked else {iteration: files[iteration] for iteration in (first, max(files))}, remark
     spec = run.read_job().spec
     if not spec.evaluation.datasets:
@@ -38,11 +38,14 @@ def evaluation_files(run_dir: Path, asked: str | None, source: str | None) -> tu
     raise ValueError(f"{run_dir}: has no responses of evaluations, because {why}; gvm eval --keep writes some")
 
 
-def _last_superseded(lines: Sequence[IterationRecord], source: str | None) -> tuple[int, str]:
-    """The last iteration whose scores are not comparable with the latest, and why. -1 if there is none."""
+def _superseded(lines: Sequence[IterationRecord], source: str | None) -> tuple[set[int], str]:
+    """The iterations whose scores are not comparable with the latest, and why."""
     names = {name for line in lines for name in line.scores if source in (None, name)}
-    iteration, name = max(((at, name) for name in names for at in superseded(lines, name)), default=(-1, ""))
-    return iteration, f"for {name}, {scoring_change(lines, name)}" if name else ""
+    outdated = [(at, name) for name in names for at in superseded(lines, name)]
+    if not outdated:
+        return set(), ""
+    _, name = max(outdated)
+    return {at for at, _ in outdated}, f"for {name}, {scoring_change(lines, name)}"
 
 
 def by_prompt(

@@ -1,5 +1,6 @@
 """A run's evaluations by prompt, and how far their results have changed from the first."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -55,21 +56,37 @@ def read_results(run: RunDirectory, iteration: int) -> dict[str, SetResults]:
         return {}
 
 
-def scores_of(lines: Sequence[IterationRecord], name: str) -> dict[int, EvaluationScore]:
-    """By iteration, the scores on a set since its rows, its settings or the reward's code last changed.
+def scoring_key(score: EvaluationScore) -> tuple[object, ...]:
+    """What two scores on a set must have in common to be compared."""
+    return score.fingerprint, score.code, score.num_rows or score.num_prompts, score.samples
 
-    A score without fingerprints is taken to have the first ones that were recorded after it,
-    unless its numbers of rows and samples show otherwise.
+
+def scores_of(lines: Sequence[IterationRecord], name: str) -> dict[int, EvaluationScore]:
+    """By iteration, the scores on a set that have the rows, the settings and the reward's code of the newest one.
+
+    They need not follow each other, because only some models are evaluated again after a change. A score without
+    fingerprints is taken to have the first ones that were recorded after it, unless its numbers of rows and samples
+    show otherwise.
     """
     scores = {line.iteration: line.scores[name] for line in lines if name in line.scores}
-    first = next((score.fingerprint for score in scores.values() if score.fingerprint), None)
-    first_code = next((score.code for score in scores.values() if score.code), None)
-    keys = [
-        (score.fingerprint or first, score.code or first_code, score.num_rows or score.num_prompts, score.samples)
-        for score in scores.values()
-    ]
-    start = max((index + 1 for index, key in enumerate(keys) if key != keys[-1]), default=0)
-    return dict(list(scores.items())[start:])
+    last_change = max((line.iteration for line in lines if line.eval_replaced), default=math.inf)
+    before_change = (line for line in lines if line.iteration <= last_change)
+    originals = [score for line in before_change if (score := _original_scores(line).get(name))]
+    first = next((score.fingerprint for score in originals if score.fingerprint), None)
+    first_code = next((score.code for score in originals if score.code), None)
+
+    def key(score: EvaluationScore) -> tuple[object, ...]:
+        fingerprint, code, *sizes = scoring_key(score)
+        return fingerprint or first, code or first_code, *sizes
+
+    keys = {iteration: key(score) for iteration, score in scores.items()}
+    newest = next(reversed(keys.values()), None)
+    return {iteration: score for iteration, score in scores.items() if keys[iteration] == newest}
+
+
+def _original_scores(line: IterationRecord) -> dict[str, EvaluationScore]:
+    """The scores under the settings that trained the iteration."""
+    return line.eval_replaced[0] if line.eval_replaced else line.scores
 
 
 def without_inconclusive(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
@@ -79,7 +96,12 @@ def without_inconclusive(lines: Sequence[IterationRecord]) -> list[IterationReco
 
 def is_inconclusive(line: IterationRecord) -> bool:
     """Whether the record has a score on the first set for which too many responses were not judged."""
-    return any(score.unjudged_fraction > _MOST_UNJUDGED for score in list(line.scores.values())[:1])
+    return not all(map(is_conclusive, list(line.scores.values())[:1]))
+
+
+def is_conclusive(score: EvaluationScore) -> bool:
+    """Whether enough responses were judged for the score to say something about the model."""
+    return score.unjudged_fraction <= _MOST_UNJUDGED
 
 
 def superseded(lines: Sequence[IterationRecord], name: str) -> list[int]:
@@ -89,14 +111,23 @@ def superseded(lines: Sequence[IterationRecord], name: str) -> list[int]:
 
 
 def scoring_change(lines: Sequence[IterationRecord], name: str) -> str:
-    """Why `scores_of` leaves out earlier scores, as a clause. Empty if it has all of them."""
-    if not (earlier := superseded(lines, name)):
+    """What has changed about the scores on a set, and which of them count, as a clause. Empty if nothing has."""
+    current = scores_of(lines, name)
+    outdated = [line.scores[name] for line in lines if name in line.scores and line.iteration not in current]
+    repeated = [line for line in lines if line.eval_replaced and line.iteration in current]
+    replaced = [scores[name] for line in repeated for scores in line.eval_replaced or () if name in scores]
+    if not (outdated or replaced):
         return ""
-    scores, since = {line.iteration: line.scores.get(name) for line in lines}, min(scores_of(lines, name))
-    before, after = scores[earlier[-1]], scores[since]
-    is_code = before and after and before.code and before.code != after.code
+    before = (replaced or outdated)[-1]
+    is_code = before.code and before.code != current[max(current)].code
     changed = "the code of the reward or the environment" if is_code else "the set or how it is sampled"
-    return f"{changed} has changed, so only scores from iteration {since:,} on count"
+    if repeated:
+        iterations = ", ".join(f"{line.iteration:,}" for line in repeated)
+        models = f"models of iterations {iterations} were" if repeated[1:] else f"model of iteration {iterations} was"
+        return f"{changed} has changed, so the {models} evaluated again, and scores from before that do not count"
+    if max(superseded(lines, name)) > min(current):
+        return f"{changed} has changed and changed back, so the scores in between do not count"
+    return f"{changed} has changed, so only scores from iteration {min(current):,} on count"
 
 
 def since_code_change(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
@@ -104,7 +135,8 @@ def since_code_change(lines: Sequence[IterationRecord]) -> list[IterationRecord]
 
     Only scores name the reward's code, so after a change these begin with the first evaluation under the new code.
     """
-    codes = [(index, score.code) for index, line in enumerate(lines) for score in line.scores.values() if score.code]
+    scores = [(index, score) for index, line in enumerate(lines) for score in _original_scores(line).values()]
+    codes = [(index, score.code) for index, score in scores if score.code]
     return list(lines[max((index for (_, before), (index, code) in pairwise(codes) if code != before), default=0) :])
 
 
@@ -183,7 +215,7 @@ def change(
     best_of = len(values.keys() - {0}) if is_best else 1
     before, after = (read_results(run, at).get(name) for at in (since, iteration))
     first, score = (scores_of(lines, name)[at] for at in (since, iteration))
-    is_conclusive = max(first.unjudged_fraction, score.unjudged_fraction) <= _MOST_UNJUDGED
+    are_judged = is_conclusive(first) and is_conclusive(score)
     difference = after.minus(before, metric, best_of=best_of) if before and after else None
     if difference is None:
         if metric == "reward" or not (num_prompts := score.num_prompts):
@@ -196,6 +228,6 @@ def change(
         iteration=iteration,
         difference=difference,
         best_of=best_of,
-        verdict=verdict_on(difference, score, metric) if is_conclusive else "but too few responses were judged to tell",
+        verdict=verdict_on(difference, score, metric) if are_judged else "but too few responses were judged to tell",
         follows_sft=lines[0].sft is not None,
     )

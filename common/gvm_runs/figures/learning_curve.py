@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import IterationRecord, Metric
-from gvm_runs.figures.evaluations import superseded
+from gvm_runs.figures.evaluations import scores_of
 from gvm_runs.figures.intervals import score_estimate
 from gvm_runs.figures.spending import cost_of
 
@@ -42,14 +42,15 @@ def training_seconds(line: IterationRecord) -> float:
 
 
 class LearningCurve:
-    """Follows a run's records without keeping them."""
+    """Follows a run's records, and only keeps their scores."""
 
     def __init__(self, ranked_by: Metric) -> None:
         self._ranked_by = ranked_by
         self._points: list[CurvePoint] = []
         self._gpu_seconds = {0: 0.0}
         """The total after each iteration."""
-        self._last_evaluated: IterationRecord | None = None
+        self._evaluated: dict[int, IterationRecord] = {}
+        """The scores on the first set behind each point."""
 
     def add(self, line: IterationRecord, num_gpus: int) -> None:
         """Add the newest record. It replaces those of the same and of later iterations."""
@@ -60,9 +61,7 @@ class LearningCurve:
         name, score = next(iter(line.scores.items()), ("", None))
         if score is None or (value := score.value(self._ranked_by)) is None:
             return
-        last, self._last_evaluated = self._last_evaluated, line
-        if last and (name not in last.scores or superseded([last, line], name)):
-            self._points.clear()
+        self._evaluated[line.iteration] = IterationRecord(iteration=line.iteration, eval={name: score})
         estimate = score_estimate(score, self._ranked_by)
         point = CurvePoint(
             iteration=line.iteration,
@@ -78,15 +77,22 @@ class LearningCurve:
     @property
     def metric(self) -> Metric:
         """What the scores are. The mean of rewards that are all 0 or 1 is an accuracy."""
-        return "accuracy" if all(point.score == point.accuracy for point in self._points) else "reward"
+        return "accuracy" if all(point.score == point.accuracy for point in self._comparable()) else "reward"
 
     def points(self) -> list[CurvePoint]:
-        """The evaluations since the set or its reward last changed.
+        """The evaluations that are comparable with the newest.
 
         Of more than `MAX_POINTS`, it returns every second, fourth, and so on, as well as the best and the last.
         """
-        if len(self._points) <= MAX_POINTS:
-            return list(self._points)
-        stride = 2 ** math.ceil(math.log2(len(self._points) / MAX_POINTS))
-        best = max(self._points[1:], key=lambda point: (point.score, point.iteration))
-        return sorted({*self._points[::stride], best, self._points[-1]})
+        points = self._comparable()
+        if len(points) <= MAX_POINTS:
+            return points
+        stride = 2 ** math.ceil(math.log2(len(points) / MAX_POINTS))
+        best = max(points[1:], key=lambda point: (point.score, point.iteration))
+        return sorted({*points[::stride], best, points[-1]})
+
+    def _comparable(self) -> list[CurvePoint]:
+        lines = [self._evaluated[point.iteration] for point in self._points]
+        name = next(iter(lines[-1].scores)) if lines else ""
+        scores = scores_of(lines, name)
+        return [point for point in self._points if point.iteration in scores]

@@ -7,6 +7,8 @@ from gvm_api.wording import finite
 
 STAGES = ("pilot", "grad_norms", "plan", "main", "score", "train", "sync", "evaluate", "records", "checkpoint")
 """The stages that are timed, in the loop's order."""
+REEVALUATION = "reevaluate"
+"""The stage in which a resumed run evaluates its models under changed settings."""
 _STAGE_NAMES = {
     "pilot": "pilot sampling",
     "grad_norms": "gradient norms",
@@ -17,6 +19,7 @@ _STAGE_NAMES = {
     "sync": "weight sync",
     "first sync": "weight sync",
     "evaluate": "evaluation",
+    REEVALUATION: "evaluating the kept models under the new settings",
     "records": "writing samples",
 }
 _SMALLEST_REST = 0.005

@@ -33,8 +33,7 @@ def accounting_conflict(last_records: Mapping[Path, IterationRecord]) -> str:
 
 def last_good_checkpoint(line: IterationRecord, *, last_good: int, every: int) -> int | None:
     """A record's `last_good_checkpoint`. Before it was recorded, checkpoints came at a fixed interval."""
-    is_recorded = "last_good_checkpoint" in line.model_fields_set
-    return line.last_good_checkpoint if is_recorded else last_good - last_good % every or None
+    return line.last_good_checkpoint if line.has_collapsed else last_good - last_good % every or None
 
 
 def saved_despite_tie(lines: Iterable[IterationRecord]) -> set[int]:

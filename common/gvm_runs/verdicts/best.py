@@ -26,12 +26,17 @@ class Best:
         return next((iteration for iteration in reversed(self.iterations) if iteration in kept), None)
 
 
-def best_of(lines: Sequence[IterationRecord], evaluation: EvaluationSpec) -> Best | None:
-    """The best conclusive evaluation of those comparable with the latest. The one before training does not count."""
+def best_of(
+    lines: Sequence[IterationRecord], evaluation: EvaluationSpec, *, among: Collection[int | None] | None = None
+) -> Best | None:
+    """The best conclusive evaluation of those comparable with the latest. The one before training does not count.
+
+    With `among`, only those of these iterations compete.
+    """
     if not evaluation.datasets:
         return None
     values = values_of(without_inconclusive(lines), evaluation.datasets[0].name, evaluation.metric)
-    values.pop(0, None)
+    values = {at: value for at, value in values.items() if at and (among is None or at in among)}
     if not values:
         return None
     highest = max(values.values())

@@ -10,7 +10,7 @@ from gvm_api.status import DefaultModel
 from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.cadence import USUAL_INTERVAL
-from gvm_runs.figures.evaluations import is_inconclusive, values_of
+from gvm_runs.figures.evaluations import scores_of, values_of, without_inconclusive
 from gvm_runs.migrations import saved_despite_tie
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
@@ -27,10 +27,13 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     target = stop.at_reward if evaluation.metric == "reward" else stop.at_accuracy
     if target is not None and reaches(best.value, target):
         return f"{metric} has reached {target:g}"
-    # A tie is no improvement, or a plateau would never end the run. The collapse guard's evaluations do not count.
-    since, every = best.iterations[0], evaluation.every_iterations or USUAL_INTERVAL
-    regular = [line for line in lines if line.scores and line.iteration > since and line.iteration % every == 0]
-    if stop.patience is not None and sum(not is_inconclusive(line) for line in regular) >= stop.patience:
+    # A tie is no improvement, or a plateau would never end the run. The collapse guard's evaluations do not count, and
+    # the count begins again after a change of the settings.
+    since = max([best.iterations[0], *(line.iteration for line in lines if line.eval_replaced)])
+    every = evaluation.every_iterations or USUAL_INTERVAL
+    comparable = scores_of(without_inconclusive(lines), evaluation.datasets[0].name)
+    regular = [iteration for iteration in comparable if iteration > since and iteration % every == 0]
+    if stop.patience is not None and len(regular) >= stop.patience:
         return f"{metric} has not improved in {counted(stop.patience, 'evaluation')}"
     return ""
 

@@ -16,14 +16,14 @@ from typing import NamedTuple
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_runs.figures.cadence import USUAL_INTERVAL
-from gvm_runs.figures.evaluations import scores_of, without_inconclusive
+from gvm_runs.figures.evaluations import scores_of, since_code_change, values_of, without_inconclusive
 from gvm_runs.figures.sft import score_before_sft
 from gvm_runs.migrations import last_good_checkpoint
 from gvm_runs.verdicts import score_fall
-from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.no_update import has_had_its_time, has_solved_everything, why_not_updated
 from gvm_runs.verdicts.relevant import relevant_records
 from gvm_runs.verdicts.reward_fall import TrainingCurve, training_curves
+from gvm_runs.verdicts.unbeaten import unbeaten_models
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -40,7 +40,7 @@ class Default(NamedTuple):
 
     iteration: int
     role: str
-    """best or latest; after a collapse, best good or last good."""
+    """best or latest; best kept if the best is gone; after a collapse, best good or last good."""
     score: EvaluationScore | None
     """On the first evaluation set."""
 
@@ -59,6 +59,11 @@ class GoodModels:
         self._spec, self._lines = spec, without_inconclusive(relevant_records(lines))
         evaluated = {line.iteration: line for line in without_inconclusive([*evaluations, *lines]) if line.scores}
         self._evaluated = [evaluated[iteration] for iteration in sorted(evaluated)]
+
+    @cached_property
+    def unbeaten(self) -> dict[int, EvaluationScore]:
+        """See `unbeaten_models`."""
+        return unbeaten_models(self._evaluated, self._spec.evaluation.metric)
 
     @cached_property
     def collapse(self) -> Collapse | None:
@@ -187,25 +192,48 @@ class GoodModels:
                 )
         return ""
 
-    def to_keep(self, checkpoints: Collection[int], kept: Collection[int], former_best: int | None = None) -> set[int]:
+    def to_keep(self, checkpoints: Collection[int], kept: Collection[int]) -> set[int]:
         """Which of these checkpoints the run needs for their models, besides those that are `kept` for other reasons.
 
         All must fit into `max_checkpoints`, for which volumes are sized, so the most important go first. The last are
-        those that may yet turn out to be good.
+        those that may yet turn out to be good. Only an `unbeaten` model stays even if there is no room.
 
         For example, take the checkpoints 5, 10, 15 and 20, with the best score at 5 and a collapse after 10. If 20 is
         kept as the newest, this returns 5 to hand out and 10 to go back to. With room for only one, it returns 5.
         """
-        candidate, newest = self._candidate(checkpoints), self.newest_good(checkpoints)
+        unbeaten = sorted(self.unbeaten.keys() & checkpoints) if self._spec.storage.keep_best else []
+        unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
+        ranked = dict.fromkeys([0, *self._best_ones(checkpoints), *unbeaten, self.newest_good(checkpoints), *unproven])
+        wanted = [at for at in ranked if at is not None and at in checkpoints and at not in kept]
+        # One place stays free for the checkpoint that is being written.
+        room = max(self._spec.max_checkpoints - 1 - len(kept), 0)
+        return {*wanted[:room], *(at for at in unbeaten if at not in kept)}
+
+    def contenders(self, checkpoints: Collection[int]) -> set[int]:
+        """The checkpoints that may be handed out or gone back to, and so need a score if the settings change."""
+        best = self._best_among(checkpoints, until=max(checkpoints))
+        return {at for at in (best, *self._best_ones(checkpoints), self.newest_good(checkpoints)) if at is not None}
+
+    def stronger_unbeaten(self, checkpoints: Collection[int]) -> int | None:
+        """A checkpoint that scored clearly higher under earlier settings than the `default` does under the current."""
+        default, metric = self.default(checkpoints), self._spec.evaluation.metric
+        if default is None or default.score is None:
+            return None
+        stronger = [
+            (score.value(metric), at)
+            for at, score in self.unbeaten.items()
+            if at in checkpoints and score_fall.is_clearly_worse(default.score, score, metric)
+        ]
+        return max(stronger)[1] if stronger else None
+
+    def _best_ones(self, checkpoints: Collection[int]) -> list[int | None]:
+        """The model to hand out, and those that may take its place. Without scores, that is the newest good one."""
+        candidate = self._candidate(checkpoints)
+        first = None if candidate is None or candidate.role == "latest" else candidate.iteration
         # The next evaluation may show that the training reward was wrong about all models since the last one.
         bounds = (min(self.last_good, self._last_good_by_scores), self.last_good)
         best = [self._best_among(checkpoints, until=bound) for bound in bounds]
-        unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
-        first = None if candidate is None or candidate.role == "latest" else candidate.iteration
-        ranked = dict.fromkeys([0, first, *(best if any(best) else [newest]), former_best, newest, *unproven])
-        wanted = [at for at in ranked if at is not None and at in checkpoints and at not in kept]
-        # One place stays free for the checkpoint that is being written.
-        return set(wanted[: max(self._spec.max_checkpoints - 1 - len(kept), 0)])
+        return [first, *(best if any(best) else [self.newest_good(checkpoints)])]
 
     def _candidate(self, checkpoints: Collection[int]) -> Default | None:
         """The best or the newest model from before any collapse, whatever the start was like."""
@@ -214,16 +242,29 @@ class GoodModels:
             roles = ("best good", "last good")
         else:
             best, newest, roles = self._highest(checkpoints), max(checkpoints, default=None), ("best", "latest")
+            if best is not None and not self._is_highest_of_all(best, until=max(checkpoints)):
+                best, roles = None if best == newest else best, ("best kept", "latest")
         if self._why_not_updated:  # its scores differ only by chance
             best = None
         iteration = best or newest
         return None if iteration is None else Default(iteration, roles[best is None], self._scores.get(iteration))
 
     def _highest(self, checkpoints: Collection[int]) -> int | None:
-        """The iteration with the highest score up to the newest checkpoint, if it was kept."""
-        saved = [line for line in self._evaluated if line.iteration <= max(checkpoints, default=0)]
-        best = best_of(saved, self._spec.evaluation)
-        return None if best is None else best.latest_among(checkpoints)
+        """The checkpoint with the highest score. Scores after the newest checkpoint may still be undone."""
+        if not self._spec.evaluation.datasets:
+            return None
+        values = self._values_until(max(checkpoints, default=0))
+        return max(((value, at) for at, value in values.items() if at in checkpoints), default=(0.0, None))[1]
+
+    def _is_highest_of_all(self, iteration: int, *, until: int) -> bool:
+        """False if a better model has no checkpoint, as after going back."""
+        values = self._values_until(until)
+        return values[iteration] == max(values.values())
+
+    def _values_until(self, iteration: int) -> dict[int, float]:
+        saved = [line for line in self._evaluated if line.iteration <= iteration]
+        values = values_of(saved, score_fall.first_set(saved), self._spec.evaluation.metric)
+        return {at: value for at, value in values.items() if at}
 
     def _solves_nothing(self, iteration: int) -> bool:
         ends = (curve.end_of_successes(is_repeated=False) for curve in self._curves)
@@ -234,7 +275,7 @@ class GoodModels:
 
     @cached_property
     def _why_not_updated(self) -> str:
-        return why_not_updated(self._spec, self._lines)
+        return why_not_updated(self._spec, since_code_change(self._lines))
 
     @cached_property
     def _curves(self) -> list[TrainingCurve]:

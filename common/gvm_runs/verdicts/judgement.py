@@ -11,7 +11,7 @@ from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_api.wording import NOTABLE, counted, percent
 from gvm_runs.figures.constant_answer import is_at_baseline, repeats_one_answer
-from gvm_runs.figures.evaluations import without_inconclusive
+from gvm_runs.figures.evaluations import since_code_change, without_inconclusive
 from gvm_runs.figures.summary import accept_rate
 from gvm_runs.figures.unjudged import unjudged_advice, unjudged_share
 from gvm_runs.figures.variance import RECENT_ITERATIONS
@@ -35,7 +35,7 @@ _CHECK_THE_PROMPT = (
 def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     """What is wrong with a run after the last of these records, most important first. Empty if nothing is."""
     lines = without_inconclusive(relevant_records(lines))
-    trained = [line for line in lines if line.iteration > 0]
+    trained = [line for line in since_code_change(lines) if line.iteration > 0]
     if not trained:
         return []
     evaluated = next((line for line in reversed(trained) if line.scores), None)

@@ -23,13 +23,16 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     The result is the same if it has already been applied to the earlier records.
     """
     by_iteration = {line.iteration: line for line in lines}  # a repeated iteration replaces its earlier record
-    current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
+    ordered = [by_iteration[iteration] for iteration in sorted(by_iteration)]
+    current = since_code_change(ordered)
     trained = [line for line in current if line.iteration > 0]
     kept = {line.iteration for line in (*trained[:1], *trained[-_NEWEST:], *records_on_sources(current))}
     # The first iterations with a gradient and with another reward show that a run has had an update.
     kept.update(islice((line.iteration for line in trained if line.grad_norm), 1))
     kept.update(islice((line.iteration for line in trained if has_other_reward(line, trained[0])), 1))
-    kept |= {*_by_reward(with_current_reward(trained)), *_by_score(current), *_by_score(without_inconclusive(current))}
+    rewarded = since_last_good(ordered) or with_current_reward(trained)
+    kept.update(_by_reward([line for line in rewarded if line.iteration]))
+    kept |= {*_by_score(ordered), *_by_score(without_inconclusive(ordered))}
     return [by_iteration[iteration] for iteration in sorted(kept)]
 
 
@@ -37,6 +40,21 @@ def with_current_reward(lines: Sequence[IterationRecord]) -> Sequence[IterationR
     """The records since the reward, or what else decides its mean, last changed."""
     changed = [at for at, line in enumerate(lines) if line.iteration and line.task != lines[-1].task]
     return lines[changed[-1] + 1 :] if changed else lines
+
+
+def since_last_good(lines: Sequence[IterationRecord]) -> Sequence[IterationRecord]:
+    """While a collapse holds that began under other settings: `with_current_reward` as it was then, and all later ones.
+
+    A change must not make a ruined model's reward the standard. Empty if there is no such collapse. The newest record
+    may not have its verdict yet, so the one before it decides.
+    """
+    if len(lines) < 2 or not lines[-2].has_collapsed:
+        return []
+    first_bad = (lines[-2].last_good_iteration or 0) + 1
+    until_collapse = [line for line in lines if line.iteration <= first_bad]
+    if not until_collapse or not until_collapse[-1].iteration or until_collapse[-1].task == lines[-1].task:
+        return []
+    return [*with_current_reward(until_collapse), *lines[len(until_collapse) :]]
 
 
 def has_other_reward(line: IterationRecord, first: IterationRecord) -> bool:

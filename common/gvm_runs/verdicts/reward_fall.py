@@ -15,7 +15,7 @@ from gvm_api.wording import iteration_span
 from gvm_runs.figures.derived import has_estimated_reward
 from gvm_runs.figures.summary import accept_rate, source_shares
 from gvm_runs.verdicts.decline import LOST, Decline, Point, find_decline, last_good_point, mean_reward
-from gvm_runs.verdicts.relevant import with_current_reward
+from gvm_runs.verdicts.relevant import since_last_good, with_current_reward
 from gvm_runs.verdicts.shares import sampled_prompts
 
 TOLERATED = 0.15
@@ -196,8 +196,12 @@ def training_curves(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Tra
 
 def _rewarded(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     """The records whose rewards can be compared with the newest."""
-    rewarded = [line for line in with_current_reward(lines) if line.iteration and line.reward_mean is not None]
-    if rewarded and rewarded[0].staleness and any(line.iteration and line.task != rewarded[0].task for line in lines):
+    compared = since_last_good(lines) or with_current_reward(lines)
+    rewarded = [line for line in compared if line.iteration and line.reward_mean is not None]
+    follows_change = bool(rewarded) and any(
+        0 < line.iteration < rewarded[0].iteration and line.task != rewarded[0].task for line in lines
+    )
+    if follows_change and rewarded[0].staleness:
         del rewarded[0]  # its samples were drawn ahead, before the change
     if has_estimated_reward(rewarded[-1:]):
         rewarded = [line for line in rewarded if line.reward_mean_uniform is not None]

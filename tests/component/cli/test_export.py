@@ -144,7 +144,7 @@ def test_a_directory_with_files_is_left_alone(run: None) -> None:
 @pytest.mark.parametrize(("written", "wanted"), [("merged", "adapter"), ("adapter", "merged"), ("adapter", "adapter")])
 def test_a_lora_run_gives_the_trained_model_in_either_format(run: None, written: str, wanted: str) -> None:
     lora = {"rank": 2, "alpha": 6, "export": written}
-    record({}, model={"path": "policy", "lora": lora})
+    record({4: 0.5}, model={"path": "policy", "lora": lora})
     for folder in ("policy", LAST / "model"):  # the run's own model has no layers to adapt
         shutil.copytree(ROOT / "examples/arithmetic/policy", folder, dirs_exist_ok=True)
     model = AutoModelForCausalLM.from_pretrained("policy")
@@ -198,7 +198,7 @@ def run_snippet(question: str = "12+25=") -> dict:
 )
 def test_the_cards_program_asks_as_training_did_and_ends_at_a_stop_text(run: None, settings: dict) -> None:
     settings["dataset"]["maxPromptTokens"] = 32
-    record({}, **settings, rollout={"stop": list("0123456789+=;#"), "maxResponseTokens": 30})
+    record({4: 0.5}, **settings, rollout={"stop": list("0123456789+=;#"), "maxResponseTokens": 30})
     spec = RunDirectory(Path("run")).read_job().spec
     with_overlap = RunPins(left_out=())
     training, _ = load_prompts(spec, tokenizer := load_tokenizer(spec.model), with_overlap)

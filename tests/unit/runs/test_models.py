@@ -39,7 +39,7 @@ def recorded(folder, accuracies, *, kept, sets="aaaaaa", length=9, num_prompts=N
         pytest.param([0.9, 0.5, 0.5, 0.4], {}, 2, id="the latest of a tie"),
         pytest.param([0.1, 0.5, 0.5, 0.4], {"kept": [1, 3]}, 1, id="an earlier release kept the first"),
         pytest.param([0.1, 0.9, 0.3, 0.2], {"sets": "aabb"}, 2, id="another set"),
-        pytest.param([0.1, 0.9, 0.3, 0.2], {"sets": "aaba"}, 3, id="a set that came back"),
+        pytest.param([0.1, 0.9, 0.3, 0.2], {"sets": "aaba"}, 1, id="a set that came back"),
         pytest.param([0.1, 0.5, 0.4, 0.9], {"kept": [1, 2]}, 1, id="a checkpoint that is still being written"),
         pytest.param([0.1, 0.5, 0.2, 0.9], {"metric": "reward"}, 2, id="by mean reward"),
     ],

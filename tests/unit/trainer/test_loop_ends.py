@@ -174,7 +174,7 @@ def test_a_run_is_running_during_its_first_evaluation() -> None:
         "guard": SimpleNamespace(verdict=lambda _: SimpleNamespace(ends_run=False)),
         "policy_sync": SimpleNamespace(push=noting("sync", Synced()), warnings=[]),
         "evaluator": SimpleNamespace(
-            held_out={}, early_stop_message=lambda _: "", run=noting("evaluation", {"test": score})
+            spec=spec_of(), held_out={}, early_stop_message=lambda _: "", run=noting("evaluation", {"test": score})
         ),
         "checkpointer": MagicMock(restore=noting("restore", RunState(order=PromptOrder(num_prompts=1, seed=0)))),
         "reporter": MagicMock(running=lambda _: events.append("Running"), timed=lambda *_, **__: nullcontext()),
@@ -241,7 +241,7 @@ def test_a_run_whose_data_changed_is_not_resumed(checksum: str, num_prompts: int
         "checkpoints": SimpleNamespace(latest=Path, load=lambda _: saved),
     }
     with pytest.raises(InvalidInputError, match=r"^spec\.dataset\.path: the prompts of 'd' are not those with which"):
-        asyncio.run(Checkpointer(**parts).restore())
+        asyncio.run(Checkpointer(**parts).restore({}))
 
 
 @pytest.mark.parametrize(("final", "is_unchanged"), [("arithmetic", True), ("sorting", False)])

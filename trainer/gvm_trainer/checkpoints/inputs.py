@@ -48,7 +48,7 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[SpecP
                 SpecProblem(field, f"these files of {new.base!r} have changed since the run started: {changed}")
             )
     first_before, first_now = (next(iter(inputs.evaluation), None) for inputs in (before, now))
-    consequence = "the best checkpoint is chosen anew, and the earlier one is kept until the next such change"
+    consequence = "the best and the current model are evaluated again before training goes on"
     if first_before and first_now and first_before != first_now:
         warnings.append(
             SpecProblem(

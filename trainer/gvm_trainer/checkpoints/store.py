@@ -50,8 +50,6 @@ class LoopState(Contract):
     tokens_total: int
     elapsed_seconds: float
     best_iteration: int | None
-    former_best_iteration: int | None = None
-    """See `RunState.former_best_iteration`."""
     prompt_order: dict[str, Any]
     data_checksum: str = ""
     """`PromptSet.checksum` of the training prompts, which `prompt_order` and the allocator refer to."""
@@ -63,6 +61,8 @@ class LoopState(Contract):
     sampled: tuple[SavedBatch, ...] = ()
     planned: tuple[SavedPlan, ...] = ()
     """See `OpenIterations`."""
+    sampled_task: str | None = None
+    """`IterationRecord.task` of the `sampled` iterations. After a change, it is not that of `metrics_line`."""
 
     @classmethod
     def read(cls, text: str) -> Self:
@@ -82,7 +82,6 @@ class Checkpoints:
         self.root = self._run.checkpoints
         self.keep_last, self.keep_best = keep_last, keep_best
         self.best: int | None = None
-        self.former_best: int | None = None
         self.good: GoodModels | None = None
         """The verdict on the run's models, once it has records."""
         self.until: int | None = None
@@ -196,7 +195,6 @@ class Checkpoints:
         latest = self.latest()
         needed_bytes = None if latest is None else folder_bytes(latest)
         final = _commit(self._run.checkpoint(state.iteration), write_all, needed_bytes=needed_bytes)
-        self.former_best = state.former_best_iteration
         self.prune(state.best_iteration)
         return final
 
@@ -238,11 +236,9 @@ class Checkpoints:
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """The iterations whose checkpoints the job wants to keep. `iterations` must be ascending."""
-        best, former_best = ({0, self.best}, self.former_best) if self.keep_best else (set(), None)  # 0 is from sft
+        best = {0, self.best} if self.keep_best else set()  # 0 is from sft
         kept = {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
-        if self.good is None:
-            return kept | {iteration for iteration in iterations if iteration == former_best}
-        return kept | self.good.to_keep(iterations, kept, former_best)
+        return kept if self.good is None else kept | self.good.to_keep(iterations, kept)
 
     @asynccontextmanager
     async def held(self, iteration: int) -> AsyncIterator[bool]:

@@ -290,22 +290,22 @@ class Reporter:
 
     def write(self, line: IterationRecord, response_lengths: Sequence[int]) -> None:
         """Record a finished iteration everywhere, given the lengths of its training samples in tokens."""
-        self._write_and_log(line)
+        self.records.write_metrics(line)
+        self._show_and_log(line)
         self.metrics.count(line, response_lengths)
         self.trackers.log(line)
         if (trouble := shortened(self._episode_fault) or tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)
 
     def add_scores(self, line: IterationRecord) -> None:
-        """Replace the newest record, whose evaluation a stop had interrupted, by one with the scores."""
+        """Replace the newest record by one with scores that were made when the run resumed."""
         self._recent.pop()
-        self.records.resume(after_iteration=line.iteration - 1)
-        self._write_and_log(line)
+        self.records.replace_newest(line)
+        self._show_and_log(line)
         self.metrics.count_evaluations(line)
         self.trackers.log(IterationRecord.of(iteration=line.iteration, eval=line.eval))  # they have the other figures
 
-    def _write_and_log(self, line: IterationRecord) -> None:
-        self.records.write_metrics(line)
+    def _show_and_log(self, line: IterationRecord) -> None:
         earlier_reasons = {finding.reason for finding in self._progress.findings}
         self.show(line)
         summary = summary_line(line, self.max_iterations, self.metric)

@@ -4,16 +4,17 @@ docs/run-directory.md describes the formats. Writing an iteration again replaces
 leaves no duplicates.
 """
 
+import itertools
 import json
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from gvm_api import yaml_format
 from gvm_api.finite_json import with_nulls
-from gvm_api.iteration import IterationRecord
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.job_file.lost_settings import lost_settings
 from gvm_api.job_file.resolution import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job, recorded_manifest
@@ -31,6 +32,14 @@ from gvm_tasks.datatypes.samples import Group, PlanFigures
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
 
 logger = logging.getLogger(__name__)
+
+
+class Evaluation(NamedTuple):
+    """All that was found about one model, by evaluation set."""
+
+    scores: dict[str, EvaluationScore]
+    groups: dict[str, list[Group]]
+    results: dict[str, SetResults]
 
 
 def job_to_run(job_file: Path, run_dir: Path) -> GVMTrainingJob:
@@ -132,6 +141,34 @@ class Records:
             for score in unnamed:
                 score["code"] = code
             replace_text(self.metrics, "".join(f"{json.dumps(record)}\n" for record in records))
+
+    def replace_evaluations(self, evaluations: Mapping[int, Evaluation]) -> None:
+        """Give these iterations new scores, all at once. The earlier ones stay as `eval_replaced`, with their files."""
+        for iteration, evaluation in evaluations.items():
+            self._set_aside(self._run.evaluation_file(iteration))
+            self._set_aside(self._run.evaluation_results(iteration))
+            self.write_evaluation(iteration, evaluation.groups, evaluation.results)
+        texts = []
+        for text, record in self._run.read_metrics(needs_newline=True).lines:
+            if record.iteration in evaluations:
+                scores = evaluations[record.iteration].scores
+                replaced = (*(record.eval_replaced or ()), record.scores)
+                texts.append(record.model_copy(update={"eval": scores, "eval_replaced": replaced}).to_json())
+            else:
+                texts.append(text)
+        replace_text(self.metrics, "".join(f"{text}\n" for text in texts))
+
+    def _set_aside(self, file: Path) -> None:
+        places = (self._run.replaced_evaluation(file, number) for number in itertools.count(1))
+        if file.exists():
+            with writing(file):
+                file.rename(next(place for place in places if not place.exists()))
+
+    def replace_newest(self, record: IterationRecord) -> None:
+        """Replace the last record in one step, so that no crash can leave the run without it."""
+        lines = self._run.read_metrics(needs_newline=True).lines
+        texts = [text for text, earlier in lines if earlier.iteration < record.iteration]
+        replace_text(self.metrics, "".join(f"{text}\n" for text in (*texts, record.to_json())))
 
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""

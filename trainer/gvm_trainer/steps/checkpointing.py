@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -23,7 +23,6 @@ from gvm_runs.figures.variance import RECENT_ITERATIONS
 from gvm_runs.inputs import ModelOrigin, RunInputs
 from gvm_runs.models import RunModels
 from gvm_runs.pins import RunPins
-from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
 from gvm_tasks.prompts.lazy_prompts import prompts_with_ids
 from gvm_tasks.prompts.mixture import prompt_order
@@ -43,7 +42,7 @@ from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs, write_rows
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_writer import Records, job_to_run
+from gvm_trainer.records.run_writer import Evaluation, Records, job_to_run
 from gvm_trainer.run_state import RunState
 
 logger = logging.getLogger(__name__)
@@ -64,6 +63,8 @@ class Checkpointer:
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
     inputs: RunInputs
+    task: str
+    """See `IterationRecord.task`."""
     pins: RunPins
     mirror: Uploader | None
     parts: Sequence[Part]
@@ -78,8 +79,10 @@ class Checkpointer:
     _unsaved: tuple[LoopState, Callable[[Path], None]] | None = None
     """The last finished iteration if it has no checkpoint, and a function that writes the parts as they were then."""
 
-    async def restore(self) -> RunState:
+    async def restore(self, reevaluated: Mapping[int, Evaluation]) -> RunState:
         """Put everything into the state of the last checkpoint, or of the beginning if there is none.
+
+        `reevaluated` has new evaluations of the run's models by iteration, which replace those in the records.
 
         Raises:
             InvalidInputError: the checkpoint cannot be used. The records and the job file are unchanged then.
@@ -87,7 +90,7 @@ class Checkpointer:
         checkpoint = None if self.repeats_sft else self.checkpoints.latest()
         if self.repeats_sft:
             self._keep_job(0)
-        state = await (self._begin_run() if checkpoint is None else self._resume(checkpoint))
+        state = await (self._begin_run() if checkpoint is None else self._resume(checkpoint, reevaluated))
         run, trained = RunDirectory(self.run_dir), [*self.training.fingerprints, *self.sft_fingerprints]
         if checkpoint and self.spec.sft and (recorded := training_fingerprints(run)) is not None:
             trained = sorted({*trained, *recorded.tolist()})  # the checkpoint may name no examples
@@ -141,7 +144,6 @@ class Checkpointer:
 
     async def prune(self, state: RunState) -> None:
         """Delete the checkpoints that are not to be kept, and link the best one."""
-        self.checkpoints.former_best = state.former_best_iteration
         await asyncio.to_thread(self.checkpoints.prune, state.best_iteration)
 
     def _loop_state(self, state: RunState, line: IterationRecord, allocator: Snapshot | None = None) -> LoopState:
@@ -152,13 +154,13 @@ class Checkpointer:
             tokens_total=state.tokens_total,
             elapsed_seconds=state.elapsed_seconds,
             best_iteration=state.best_iteration,
-            former_best_iteration=state.former_best_iteration,
             prompt_order=dict(state.order.state()),
             data_checksum=self.training.checksum,
             metrics_line=line,
             allocator=allocator or Snapshot(allocation=self.spec.allocation, state={}),
             sampled=tuple(state.open.sampled),
             planned=tuple(map(SavedPlan.of, state.open.planned)),
+            sampled_task=self.task,
         )
 
     async def _start_save(self, saved: LoopState, write_parts: Callable[[Path], None]) -> None:
@@ -203,7 +205,7 @@ class Checkpointer:
         self.records.remove_samples(after_iteration=0)
         return RunState(order=prompt_order(spec, self.training.sizes), started=self.started)
 
-    async def _resume(self, checkpoint: Path) -> RunState:
+    async def _resume(self, checkpoint: Path, reevaluated: Mapping[int, Evaluation]) -> RunState:
         """Load a checkpoint, roll the allocator and the records back to it, and return the loop's state."""
         logger.info("resuming from checkpoint %s", checkpoint)
         saved = await self._load(checkpoint)
@@ -222,30 +224,36 @@ class Checkpointer:
         if saved_inputs.code_fingerprint and saved_inputs.code != self.inputs.code:
             # The user's code for rewards or the environment has changed. Mark earlier scores as those of the old code.
             self.records.name_code(saved_inputs.code_fingerprint)
-        lines = RunModels(RunDirectory(self.run_dir), self.spec).saved_lines
         state = RunState(
             order=order,
             iteration=saved.iteration,
             open=await asyncio.to_thread(self._reopened, saved),
-            earlier_tasks={batch.iteration: saved.metrics_line.task for batch in saved.sampled},
+            earlier_tasks={batch.iteration: saved.sampled_task for batch in saved.sampled},
             samples_total=saved.samples_total,
             tokens_total=saved.tokens_total,
-            evaluations=[line for line in lines if line.eval and line.iteration <= saved.iteration],
             best_iteration=saved.best_iteration,
-            former_best_iteration=saved.former_best_iteration,
             started=started,
         )
-        # The best checkpoint on record may exist only in the mirror. It stays the best until another can replace it.
-        kept = {*RunDirectory(self.run_dir).find_checkpoints(), saved.best_iteration}
-        if (best := best_of(state.evaluations, self.spec.evaluation)) and (iteration := best.latest_among(kept)):
-            state.choose_best(iteration, self.spec.evaluation)
-        self.checkpoints.good = GoodModels(self.spec, [line for line in lines if line.iteration <= saved.iteration])
-        await self.prune(state)  # a lower keepLast has to help before the disk is full again
+        await self.rank_models(state)  # a lower keepLast has to help before the disk is full again
         self._keep_job(saved.iteration)
         await self.allocator.restore(saved.allocator, saved.allocator_journal)
         await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
-        self._rewind_records(saved)
+        self.records.rewind_to(saved.metrics_line)
+        self.records.remove_samples(after_iteration=saved.iteration)
+        if reevaluated:
+            await asyncio.to_thread(self.records.replace_evaluations, reevaluated)
+            await self.rank_models(state)
+        self._show_records(saved.iteration)
         return state
+
+    async def rank_models(self, state: RunState) -> None:
+        """Read the scores from the records, choose the best checkpoint, and delete those that are not needed."""
+        saved_lines = RunModels(RunDirectory(self.run_dir), self.spec).saved_lines
+        lines = [line for line in saved_lines if line.iteration <= state.iteration]
+        state.evaluations = [line for line in lines if line.eval]
+        state.choose_best(self.checkpoints.iterations(), self.spec.evaluation)
+        self.checkpoints.good = GoodModels(self.spec, lines)
+        await self.prune(state)
 
     def _reopened(self, saved: LoopState) -> OpenIterations:
         """The open iterations with their prompts' images and rows, which only the data set keeps."""
@@ -267,13 +275,18 @@ class Checkpointer:
         self.records.keep_job(self.job_file)
         self.reporter.resumed(iteration, history.switches)
 
-    async def _load(self, checkpoint: Path) -> LoopState:
-        """Read all of a checkpoint, and write nothing."""
+    async def check_prompts(self, checkpoint: Path) -> LoopState:
+        """Read the loop's state. Raises InvalidInputError if the run had other prompts."""
         saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
         # Without a recorded checksum, only the number of prompts can show a change.
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts) + len(self.training.removed)
         if (is_shorter and not self.training.former_checksum) or not self.training.continues(saved.data_checksum):
             raise InvalidInputError.wrapping(other_prompts(self.spec))
+        return saved
+
+    async def _load(self, checkpoint: Path) -> LoopState:
+        """Read all of a checkpoint, and write nothing."""
+        saved = await self.check_prompts(checkpoint)
         self.reporter.stage("resuming")
         reference = await asyncio.to_thread(self._with_reference, checkpoint)
         await self.collective.call(self.collective.engine.load_state, str(checkpoint), str(reference))
@@ -291,14 +304,12 @@ class Checkpointer:
             raise InvalidInputError("spec.algorithm.klCoefficient", reason, "restore that checkpoint, or set this to 0")
         return after_sft
 
-    def _rewind_records(self, saved: LoopState) -> None:
-        self.records.rewind_to(saved.metrics_line)
-        self.records.remove_samples(after_iteration=saved.iteration)
+    def _show_records(self, iteration: int) -> None:
         for line in self.records.newest(RECENT_ITERATIONS):
             self.reporter.show(line)
-        if (num_missing := saved.iteration + 1 - self.records.num_iterations()) > 0:
+        if (num_missing := iteration + 1 - self.records.num_iterations()) > 0:
             self.reporter.warn(
-                f"metrics.jsonl lacks {num_missing} of {saved.iteration + 1} iterations, so reports show only the rest"
+                f"metrics.jsonl lacks {num_missing} of {iteration + 1} iterations, so reports show only the rest"
             )
 
     def _write_state(self, iteration: int, write_parts: Callable[[Path], None], directory: Path) -> Future[Sums]:

@@ -28,12 +28,17 @@ def task_fingerprint(spec: JobSpec, code: str) -> str:
     return hashlib.sha256(json.dumps([deciding, code], sort_keys=True).encode()).hexdigest()[:12]
 
 
+def _without_verdict(line: IterationRecord) -> IterationRecord:
+    """A record that gets scores when the run resumes still has the verdict from before those."""
+    fields = line.model_fields_set - {"last_good_iteration", "last_good_checkpoint"}
+    return IterationRecord(**{name: getattr(line, name) for name in fields})
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CollapseGuard:
     """Decides from the run's records alone, so a resumed run decides the same."""
 
     spec: JobSpec
-    task: str
     checkpointer: Checkpointer
     reporter: Reporter
 
@@ -48,6 +53,7 @@ class CollapseGuard:
     async def observe(self, state: RunState, line: IterationRecord, *, is_saved: bool = False) -> IterationRecord:
         """Protect the good checkpoints before this iteration's is saved. After a collapse, the record names one."""
         checkpoints = self.checkpointer.checkpoints
+        line = _without_verdict(line)
         models = checkpoints.good = self.verdict(state, line)
         line = line.model_copy(update={"last_good_iteration": models.last_good})
         if models.collapse is None:

@@ -20,7 +20,7 @@ from gvm_tasks.rewards.given_answers import common_answers
 from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_writer import Records
+from gvm_trainer.records.run_writer import Evaluation, Records
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.run_state import RunState
@@ -42,24 +42,29 @@ class Evaluator:
 
     async def run(self, iteration: int | None) -> dict[str, EvaluationScore]:
         """The scores of all held-out sets, by name. Their responses are recorded under `iteration`, if there is one."""
+        with self.reporter.timed("evaluate"):
+            evaluation = await self.measure("evaluate")
+            if evaluation.groups and iteration is not None:
+                await asyncio.to_thread(self.records.write_evaluation, iteration, evaluation.groups, evaluation.results)
+        return evaluation.scores
+
+    async def measure(self, stage: str) -> Evaluation:
+        """Sample and judge all held-out sets, and record nothing. The progress is reported as that of `stage`."""
         datasets = self.spec.evaluation.datasets
         scores: dict[str, EvaluationScore] = {}
         sets: dict[str, list[Group]] = {}
         results: dict[str, SetResults] = {}
 
         def report(fraction: float) -> None:
-            self.reporter.fraction("evaluate", (len(sets) + fraction) / len(datasets))
+            self.reporter.fraction(stage, (len(sets) + fraction) / len(datasets))
 
-        with self.reporter.timed("evaluate"):
-            for dataset in datasets:
-                self.correctness.observe(rows := await self._sample(dataset, report))
-                sets[dataset.name] = rows
-            for dataset in datasets:  # a later set may show that a reward is no verdict
-                rows = sets[dataset.name] = self.correctness.reported(sets[dataset.name])
-                scores[dataset.name], results[dataset.name] = await asyncio.to_thread(self._summarise, dataset, rows)
-            if sets and iteration is not None:
-                await asyncio.to_thread(self.records.write_evaluation, iteration, sets, results)
-        return scores
+        for dataset in datasets:
+            self.correctness.observe(rows := await self._sample(dataset, report))
+            sets[dataset.name] = rows
+        for dataset in datasets:  # a later set may show that a reward is no verdict
+            rows = sets[dataset.name] = self.correctness.reported(sets[dataset.name])
+            scores[dataset.name], results[dataset.name] = await asyncio.to_thread(self._summarise, dataset, rows)
+        return Evaluation(scores, sets, results)
 
     def is_due(self, state: RunState) -> bool:
         """Whether the sets, if there are any, are evaluated after this iteration."""
@@ -71,7 +76,7 @@ class Evaluator:
         return is_due and all(line.iteration != state.iteration for line in state.evaluations)
 
     def has_other_set(self, state: RunState) -> bool:
-        """Whether the first set or its limit has changed since its last score, so that later ones lack a start."""
+        """Whether the first set or its limit has changed, and `Reevaluation` has not given a conclusive score."""
         if not (state.evaluations and self.spec.evaluation.datasets):
             return False
         name = self.spec.evaluation.datasets[0].name

@@ -214,7 +214,7 @@ def test_the_kept_checkpoints_of_any_run_fit_the_volume_and_include_the_default(
         lines, kept = trading(np.clip(0.7 + rng.normal(0, 0.1, 17).cumsum(), 0.01, 0.99)), set()
         for end in range(1, 17):
             models, checkpoints = GoodModels(spec, lines[: end + 1]), {*kept, end}
-            kept = {end} | models.to_keep(checkpoints, {end}, former_best=1)
+            kept = {end} | models.to_keep(checkpoints, {end})
             assert len(kept) < spec.max_checkpoints
             assert models.default(kept) == models.default(checkpoints)
 

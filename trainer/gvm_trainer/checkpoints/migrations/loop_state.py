@@ -12,7 +12,7 @@ from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.migrations.retired import found_at
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 
-_RETIRED = ("bestAccuracy", "adaptsRows")
+_RETIRED = ("bestAccuracy", "adaptsRows", "formerBestIteration")
 
 
 def upgraded_loop_state(state: Any) -> Any:
@@ -25,6 +25,8 @@ def upgraded_loop_state(state: Any) -> Any:
         state = {key: value for key, value in state.items() if key not in _RETIRED}
         if ahead := state.pop("ahead", None):
             state["sampled"] = [_batch(ahead)]
+        if state.get("sampled") and "sampledTask" not in state:
+            state["sampledTask"] = state["metricsLine"].get("task")
         state["planned"] = [_plan(saved) for saved in state.get("planned", ())]
         journal, routes = state.get("allocatorJournal", ()), ["/gradients"]
         if found_at(state, "allocator.allocation.tokensPerPrompt"):  # their budgets would be taken for samples

@@ -22,7 +22,7 @@ from gvm_runs.disk.storage import replace_text
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError, retried
-from gvm_trainer.checkpoints.mirror.fetching import fetch
+from gvm_trainer.checkpoints.mirror.fetching import OnProgress, fetch
 from gvm_trainer.checkpoints.public_job import public_content
 
 logger = logging.getLogger(__name__)
@@ -96,6 +96,24 @@ class Uploader:
         """Raise TakenError if another run claimed the mirror before the first upload. A restart compares the runs."""
         if self._taken is not None and not self._has_begun:
             raise self._taken
+
+    async def mirrored(self) -> list[int]:
+        """The iterations whose checkpoints the mirror has. If it fails, there are none, and `on_trouble` is told."""
+        try:
+            return layout.complete_checkpoints(await self.bucket.sizes())
+        except MirrorError as error:
+            self._report_trouble(str(error))
+            return []
+
+    async def fetch(self, iteration: int, on_progress: OnProgress) -> str:
+        """Download a checkpoint now, in one attempt. Returns why that failed, or an empty string."""
+        try:
+            sizes = await self.bucket.sizes()
+            if iteration not in layout.complete_checkpoints(sizes):
+                return "its checkpoint is neither on the volume nor in the mirror"
+            return await fetch(self.bucket, self._run, sizes, iteration, on_progress=on_progress)
+        except MirrorError as error:
+            return str(error)
 
     async def flush(self) -> None:
         """Upload what is missing now, in one attempt. A failure goes to `on_trouble`."""
@@ -197,7 +215,8 @@ class Uploader:
             self._sent = {}  # another run may have replaced those files
         if is_ours and not self._has_begun:  # an iteration's files are written once, and most have been sent
             files = await asyncio.to_thread(_versions, layout.records, self.run_dir)
-            self._sent = {key: stamp for key, stamp in files.items() if "/" in key and sizes.get(key) == stamp[0]}
+            once = {key: stamp for key, stamp in files.items() if "/" in key and not self._was_replaced(key)}
+            self._sent = {key: stamp for key, stamp in once.items() if sizes.get(key) == stamp[0]}
         if not (is_ours and self._has_begun):  # a new ID ends the uploads of the run that this one was restored from
             new_owner = secrets.token_hex(16)
             replace_text(file, f"{new_owner}\n{owner}")  # both, because the next line may fail
@@ -206,6 +225,10 @@ class Uploader:
         if not complete:
             await self.bucket.write(layout.HEARTBEAT, secrets.token_hex(16).encode())
             self._sizes[layout.HEARTBEAT] = 0
+
+    def _was_replaced(self, key: str) -> bool:
+        """Whether a file is that of a repeated evaluation, which may well have the size of the earlier one."""
+        return key.startswith("evaluations/") and self._run.replaced_evaluation(Path(key), 1).exists()
 
     async def _send_records(self) -> None:
         for key, version in (await asyncio.to_thread(_versions, layout.records, self.run_dir)).items():

@@ -46,6 +46,8 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
     Raises:
         InvalidInputError: the directory does not contain such a state.
     """
+    if engine.zero_optimization_stage() == 3:  # a forward pass leaves gathered weights, which would stay
+        engine.optimizer.empty_partition_cache()
     if (migrated := load_deepspeed_state(engine, gang, directory)) is not None:
         return migrated
     state = directory / STATE
