@@ -130,7 +130,8 @@ def _refusal_of_changes(observed: Observed, job: GVMTrainingJob, started: GVMTra
     if worst.affects <= _changeable(observed, job):
         return _misfit(job, started, effective)
     refusal = changes.NEVER if worst.affects > changes.WHILE_SUSPENDED else changes.SUSPEND_FIRST
-    return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
+    message = f"{worst.field}: {refusal} (the run's value is {worst.values})"
+    return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(message, 1000))
 
 
 def _changeable(observed: Observed, job: GVMTrainingJob) -> Affects:

@@ -30,6 +30,7 @@ def test_an_added_value_is_judged_by_the_run_s(cluster, operator, make_job, has_
     assert "spec.learner.learningRate: is unset, so it keeps" in cluster.condition("Accepted")["message"]
     cluster.edit("learner", learningRate=1e-3)
     assert verdict(cluster, operator) == ("ImmutableField", True)
+    assert "0.0003, not 0.001" in cluster.condition("Accepted")["message"]
     cluster.edit("learner", learningRate=3e-4)
     assert verdict(cluster, operator) == ("Accepted", False)
     assert cluster.status()["phase"] == ("Failed" if has_failed else "Running")
