@@ -9,8 +9,10 @@ import pytest
 from judging import part_of
 
 from gvm_api.errors import SpecError
+from gvm_api.spec import RewardSpec
 from gvm_runs.inputs import pins_of_checkpoint
 from gvm_runs.pins import NEW_RUN
+from gvm_tasks.rewards import Verifier, score_lines
 from gvm_tasks.rewards.context import Context
 from gvm_tasks.rewards.defaults import check_defaults
 from gvm_tasks.rewards.python import PythonReward
@@ -120,3 +122,17 @@ def test_a_run_from_before_0_14_calls_its_reward_as_it_did(parameters, received)
     with with_function(f"def f({parameters}): return list(locals().values())"):
         reward = PythonReward(part_of(type="python", function="own:f"), passes_columns=False)
     assert reward("R", "7", Context(question="P", row=ROW)) == received
+
+
+@pytest.mark.parametrize(("recorded", "reward"), [(None, None), ({"isNew": False}, 1.0), ({"lossUnit": 1.0}, -2.0)])
+def test_workers_refuse_a_new_job_and_call_a_started_run_as_its_release_did(recorded, reward, tmp_path, monkeypatch):
+    (tmp_path / "like_verl.py").write_text(f"def f({VERL}): return score")
+    monkeypatch.syspath_prepend(tmp_path)
+    spec = RewardSpec(type="python", function="like_verl:f", workers=1, timeout_seconds=120)
+    with Verifier(spec, pins=pins_with(recorded) if recorded else NEW_RUN) as verifier:
+        scores = score_lines([json.dumps(ROW | {"completion": "7"})], verifier)
+        if reward is None:
+            with pytest.raises(SpecError, match="line 1 has a column 'score'"):
+                next(scores)
+        else:
+            assert json.loads(next(scores))["reward"] == reward

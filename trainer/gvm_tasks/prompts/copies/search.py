@@ -12,6 +12,7 @@ from gvm_tasks.prompts.held_out import HeldOutQuestions
 from gvm_tasks.prompts.problems import Problems
 
 _ROWS_AT_ONCE = 1024
+_NUM_TRIED = 8
 _MOST_LOST = 1 / 3
 """The share of a data set that the default hold-out may take. It is not checked if `MOST_FORMS` cannot reach it."""
 
@@ -44,11 +45,17 @@ def copies_in(training: Problems, held_out: Sequence[Problems]) -> set[int]:
 
 def affordable_hold_out(problems: Problems, num_rows: int) -> int:
     """How many rows to hold out, up to `num_rows`, so that their copies leave most of the data for training."""
-    total = len(problems.rows.numbers)
-    while num_rows > 1 and _MOST_LOST * total <= MOST_FORMS * num_rows:
-        held_out = replace(problems, chosen=sorted(problems.spread(num_rows).values()))
-        num_lost = num_rows + len(copies_in(replace(problems, keeps_unanswered=True), [held_out]))
-        if num_lost <= _MOST_LOST * total:
-            break
-        num_rows = max(math.floor(num_rows * _MOST_LOST * total / num_lost), 1)
+    most = _MOST_LOST * len(problems.rows.numbers)
+    if num_rows <= 1 or num_rows * MOST_FORMS < most:
+        return num_rows
+    if num_rows > _NUM_TRIED and _num_lost(problems, _NUM_TRIED) == _NUM_TRIED:  # most files have no copies
+        return num_rows
+    while num_rows > 1 and (num_lost := _num_lost(problems, num_rows)) > most:
+        num_rows = max(math.floor(num_rows * most / num_lost), 1)
     return num_rows
+
+
+def _num_lost(problems: Problems, num_rows: int) -> int:
+    """The rows that training lacks if so many are held out."""
+    held_out = replace(problems, chosen=sorted(problems.spread(num_rows).values()))
+    return num_rows + len(copies_in(replace(problems, keeps_unanswered=True), [held_out]))
