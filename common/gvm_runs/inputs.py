@@ -110,8 +110,10 @@ def pins_of_evaluation(spec: JobSpec, run_dir: Path | None) -> RunPins:
     pins = pins_of_model(spec.model.path)
     if run_dir is None or not (run := RunDirectory(run_dir)).job.is_file():
         return pins
+    if (of_run := pins_of_run(run)) is not None:  # its fingerprints depend on them
+        pins = pins.model_copy(update={"setting_columns": of_run.setting_columns})
     functions = [[part.function for part in each.reward.resolved_parts] for each in (spec, run.read_job().spec)]
-    recorded = pins_of_run(run) if functions[0] == functions[1] else None
+    recorded = of_run if functions[0] == functions[1] else None
     of_rewards = {"passes_columns", "keeps_defaults", "has_call_answers"}
     calling = recorded.model_dump(by_alias=False, include=of_rewards) if recorded else {}
     return pins.model_copy(update=calling)

@@ -17,6 +17,8 @@ class RunPins(Contract):
     """`Problem.gist` of the questions that are kept out of training. Unset: those of the evaluation sets."""
     answer_words: tuple[str, ...] | None = ()
     """Words, such as "proof", that look like marks of a missing answer but count as answers. None: all so far."""
+    setting_columns: dict[str, tuple[str, ...]] | None = UNSET
+    """`Problems.setting_columns` of the sources that have any. A single data set is named "". Unset: not known yet."""
     loss_unit: float = 1.0
     """With gvm_auto, the loss is divided by this. Adam's moments, `maxGradNorm` and `adamEpsilon` refer to it."""
     passes_columns: bool = True

@@ -70,6 +70,10 @@ async def lead(
         parts = [part for prompts in (training, *held_out.values()) for part in by_source(prompts)]
         words = {word for part in parts for word in part.problems.answer_words}
         pins = pins.model_copy(update={"answer_words": tuple(sorted(words))})
+    if pins.setting_columns is None:
+        sources = [part.problems for part in by_source(training)]
+        columns = {source.source: source.setting_columns for source in sources if source.setting_columns}
+        pins = pins.model_copy(update={"setting_columns": columns or None})
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples, sets=sets)  # creates the directory
     wake: Wake = None
     if room and room.sleeping:

@@ -15,5 +15,5 @@ def current_pins(origin: dict[str, Any]) -> dict[str, Any]:
     answer_words = () if pins.get("omitsMarkers") or pins.get("markers") else None
     # Rewards have got their columns since 0.14.0, which also let them replace a default.
     passes_columns = not pins.keys().isdisjoint(_SINCE_0_14)
-    since_0_15 = {"keepsDefaults": False, "hasCallAnswers": False}
+    since_0_15 = {"keepsDefaults": False, "hasCallAnswers": False, "settingColumns": {}}
     return {"answerWords": answer_words, "passesColumns": passes_columns, **since_0_15, **pins}

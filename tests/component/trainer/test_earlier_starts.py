@@ -54,6 +54,7 @@ def test_the_checkpoints_of_each_release_show_what_it_fixed(tmp_path: Path, arch
     expected = RunPins(
         left_out=left_out,
         answer_words=None,
+        setting_columns={},
         passes_columns=False,
         keeps_defaults=False,
         has_call_answers=False,

@@ -251,7 +251,9 @@ def test_repeated_rows_change_neither_the_accuracy_nor_its_interval(repeats):
 def test_rows_that_give_an_environment_different_tasks_are_different_prompts():
     rows = rows_of(["accepted"] * 4, [3] * 4)
     assert len(merge_repeats(rows, reads_rows=True, id_field=None)) == 12
-    assert len(merge_repeats(rows, reads_rows=True, id_field="seed")) == 4
+    assert len(merge_repeats(rows, reads_rows=True, id_field="seed")) == 12
+    labelled = [replace(row, prompt=replace(row.prompt, row={"key": at, "source": at})) for at, row in enumerate(rows)]
+    assert len(merge_repeats(labelled, reads_rows=True, id_field="key")) == 4
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import hashlib
 import json
 import math
 import random
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -23,12 +23,14 @@ from gvm_tasks.prompts.files.folders import named_splits
 from gvm_tasks.prompts.files.formats import reading_error
 from gvm_tasks.prompts.markers import is_offered
 from gvm_tasks.prompts.mixture import shares
-from gvm_tasks.prompts.problems import Problems, cell_checksum
+from gvm_tasks.prompts.problems import Problem, Problems, cell_checksum
 from gvm_tasks.prompts.rows import check_path, open_hub
+from gvm_tasks.prompts.task_settings import possible_settings
 
 _FOR_EVALUATION = ("validation", "valid", "val", "dev", "test", "eval", "evaluation")
 """Splits in the order of preference. The first set chooses the best model, which is what validation data is for."""
 _ONE_IN = 10
+_FEWEST_REPEATS = 5
 _NUM_COMPARED, _CHANCE = 200, 0.001
 _MOST_CLASSES, _MOST_PLACEHOLDERS, _FEWEST_ROWS = 12, 3, 4
 _MOST_ON_GPUS, _MOST_ON_CPUS, _LEAST_OF_SOURCE = 500, 64, 32
@@ -138,19 +140,31 @@ def _some_answers(problems: Problems) -> dict[int, str]:
 
 
 def evaluated_questions(spec: JobSpec, sets: Iterable[Problems]) -> frozenset[int]:
-    """`Problem.gist` of the questions that must not be trained on.
-
-    An environment may show the model a task that is in other columns. A question that a set has in several different
-    rows, such as "Guess my number", is then not the task.
-    """
+    """`Problem.gist` of the questions that must not be trained on."""
     questions: set[int] = set()
     for problems in sets:
-        rows = {
-            (problem.gist, cell_checksum(problems.prompt(problem, source="").row) if spec.environment else 0)
-            for problem in problems
-        }
-        questions.update(gist for gist, num_rows in Counter(gist for gist, _ in rows).items() if num_rows == 1)
+        by_gist: dict[int, list[Problem]] = defaultdict(list)
+        for problem in problems:
+            by_gist[problem.gist].append(problem)
+        num_rows = sum(map(len, by_gist.values()))
+        for gist, repeats in by_gist.items():
+            if spec.environment is None or not _only_opens_tasks(problems, repeats, num_rows):
+                questions.add(gist)
     return frozenset(questions)
+
+
+def _only_opens_tasks(problems: Problems, repeats: list[Problem], num_rows: int) -> bool:
+    """Whether rows with one question, such as "Guess my number", leave the task to the environment.
+
+    They do if they differ in a column that it may read. IDs only count if the question fills much of the set, as it
+    does where the environment draws its tasks.
+    """
+    if len(repeats) == 1 or repeats[0].setting:
+        return False
+    rows = [problems.row(problem.number) for problem in repeats]
+    is_frequent = len(rows) == num_rows or len(rows) >= max(_FEWEST_REPEATS, num_rows / _ONE_IN)
+    compared = rows if is_frequent else [possible_settings(row, problems.data.id_field) for row in rows]
+    return len(set(map(cell_checksum, compared))) > 1
 
 
 def evaluation_input(spec: JobSpec, data: EvaluationDataset, problems: Problems) -> EvaluationInput:

@@ -22,6 +22,7 @@ from gvm_tasks.prompts.mixture import largest_draw, shares
 from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.row_images import RowImages
 from gvm_tasks.prompts.rows import SFT_DATASET, Rows, open_rows, training_by_field
+from gvm_tasks.prompts.task_settings import setting_columns, without_openings
 from gvm_tasks.prompts.template import find_placeholders, remarks_on_template
 
 
@@ -118,7 +119,7 @@ class JobProblems:
 
     def _held_out_in_training(self) -> Iterator[SpecProblem]:
         """Exact copies are left out, and all of a new run's hold-out. Whether these ask the same, the user can tell."""
-        sets = self.evaluation.items()
+        sets = without_openings(self.evaluation, self.training).items()
         questions = HeldOutQuestions((name, each) for name, each in sets if not (each.chosen and self.pins.is_new))
         for problems in self.training if questions else ():
             numbers: dict[str, dict[int, int]] = defaultdict(dict)
@@ -173,6 +174,7 @@ def read_problems(
     for problems, dataset in zip(training, spec.dataset.sets, strict=True):
         problems.judges_calls = _judges_calls(problems, spec, pins)
         _note_markers(problems, spec, pins, dataset)
+        problems.setting_columns = _setting_columns(problems, spec, pins)
     sets, evaluation, decisions = [], {}, list[str]()
     for index, written in enumerate(spec.evaluation.datasets):
         data, field_name = written, f"spec.evaluation.datasets[{index}]"
@@ -191,8 +193,9 @@ def read_problems(
                 f"{problem_set.field_name}.answerField", "is empty, but the reward needs answers", "name their column"
             )
     left_out = evaluated_questions(spec, evaluation.values()) if pins.left_out is None else frozenset(pins.left_out)
-    held_out = frozenset(problem.texts for problems in evaluation.values() if problems.chosen for problem in problems)
-    own_choice = [each for each in evaluation.values() if each.chosen and pins.is_new]
+    held_out = frozenset(problem.task for problems in evaluation.values() if problems.chosen for problem in problems)
+    hold_outs = {name: each for name, each in evaluation.items() if each.chosen and pins.is_new}
+    own_choice = [each for each in without_openings(hold_outs, ()).values() if each.chosen]
     for problems in training:
         problems.held_out, problems.left_out = held_out, left_out
         if own_choice:
@@ -204,6 +207,13 @@ def read_problems(
 def _judges_calls(problems: Problems, spec: JobSpec, pins: RunPins) -> bool:
     has_built_in = any(part.is_built_in and part.needs_answer for part in _parts_for(problems, spec))
     return pins.has_call_answers and not has_built_in
+
+
+def _setting_columns(problems: Problems, spec: JobSpec, pins: RunPins) -> tuple[str, ...]:
+    if pins.setting_columns is not None:
+        return pins.setting_columns.get(problems.source, ())
+    reads_rows = spec.environment is not None and bool(spec.environment.class_ or spec.environment.agent)
+    return setting_columns(problems) if reads_rows else ()
 
 
 def _decided(
@@ -245,6 +255,8 @@ def _evaluation_set(
         located = _with_optional_answers(located, training[at or 0].rows)
     if spec.dataset.sources and at is None:
         problems = _read(spec, pins, located, spec.dataset, field_name)
+        if trained := {path for source in training for path in source.setting_columns}:
+            problems.setting_columns = tuple(path for path in setting_columns(problems) if path in trained)
     else:
         problems = evaluation_problems(training[at or 0], located, field_name=field_name, pins=pins)
     # Accuracy needs only the part that decides, and must not fall because another one fails.

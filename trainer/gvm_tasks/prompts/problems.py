@@ -35,6 +35,14 @@ def cell_checksum(cell: Any) -> int:
     return zlib.crc32(json.dumps(cell, sort_keys=True, default=str).encode())
 
 
+def cells_by_path(row: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
+    """The cells of a row, and those of the objects in it under paths such as "info.level"."""
+    by_path: dict[str, Any] = {}
+    for name, cell in row.items():
+        by_path |= cells_by_path(cell, f"{prefix}{name}.") if isinstance(cell, dict) else {f"{prefix}{name}": cell}
+    return by_path
+
+
 def _hash(text: str) -> int:
     return int.from_bytes(hashlib.blake2b(text.encode(errors="surrogatepass"), digest_size=8).digest(), signed=True)
 
@@ -56,11 +64,17 @@ class Problem(NamedTuple):
     variables: Mapping[str, Any]
     """The row's own variables for the chat template."""
     texts: tuple[str, ...]
-    """Everything from the row that the model reads, as often as it does. Equal texts are the same problem.
-    An image counts as its digest."""
+    """Everything from the row that the model reads, as often as it does. An image counts as its digest."""
     tools: tuple[Tool, ...] = ()
     """The row's functions, for the chat template to describe. Empty if its texts do that already."""
     images: tuple[Image, ...] = ()
+    setting: str = ""
+    """Identifies the cells in `Problems.setting_columns`. Empty if the row has none."""
+
+    @property
+    def task(self) -> tuple[str, ...]:
+        """`texts` and `setting`. Rows with equal tasks are the same problem."""
+        return (*self.texts, self.setting) if self.setting else self.texts
 
     @property
     def messages(self) -> list[Message]:
@@ -69,13 +83,18 @@ class Problem(NamedTuple):
 
     @property
     def fingerprint(self) -> int:
-        """`texts` as a signed 64-bit number. Runs record it, so it must never change."""
-        return _hash("\0".join(self.texts))
+        """`task` as a signed 64-bit number. Runs record it, so it must never change."""
+        return _hash("\0".join(self.task))
 
     @property
     def gist(self) -> int:
         """Like `fingerprint`, and recorded too, but letter case and the amount of white space do not count."""
-        return _hash("\0".join(" ".join(text.casefold().split()) for text in self.texts))
+        return _hash("\0".join(" ".join(text.casefold().split()) for text in self.task))
+
+    @property
+    def question_gist(self) -> int:
+        """`gist` without the setting."""
+        return self._replace(setting="").gist
 
     @property
     def written(self) -> tuple[str, ...]:
@@ -111,10 +130,12 @@ class Problems:
     """Words that count as an empty answer: `dataset.missingAnswers`, or those of `note_markers`."""
     answer_words: frozenset[str] = frozenset()
     """Words that would be `markers`, if the run had not pinned them as answers."""
+    setting_columns: tuple[str, ...] = ()
+    """The paths of the columns from which an environment makes the task. See `task_settings`."""
     chosen: Sequence[int] | None = None
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
-    """Texts of the problems that are kept for evaluation."""
+    """`Problem.task` of the problems that are kept for evaluation."""
     left_out: frozenset[int] = frozenset()
     """`Problem.gist` of further questions to skip: those of evaluation sets, or in such a set, those of training."""
     first_numbers: Mapping[int, int] = field(default_factory=dict)
@@ -155,10 +176,10 @@ class Problems:
             if problem is None:
                 self.num_unanswered += 1
                 self.first_unanswered = self.first_unanswered or number
-            elif self.left_out and (gist := problem.gist) in self.left_out:
+            elif gists := self._left_out_gists(problem):
                 self.num_held_out += 1
-                self.skipped.add(gist)
-            elif problem.texts in self.held_out:
+                self.skipped |= gists
+            elif problem.task in self.held_out:
                 self.num_held_out += 1
             else:
                 self.note_oddities(problem)
@@ -171,6 +192,12 @@ class Problems:
                 f"as in {self.num_unanswered} of {len(numbers)} rows",
                 f"{fix}; {_FOR_WORDS}" if self.markers else fix,
             )
+
+    def _left_out_gists(self, problem: Problem) -> frozenset[int]:
+        """A question that is evaluated without a setting is left out with every setting."""
+        if not self.left_out:
+            return frozenset()
+        return self.left_out & ({problem.gist, problem.question_gist} if problem.setting else {problem.gist})
 
     def note_markers(self, system_prompt: str | None) -> None:
         """Find the words that stand for a missing answer. The `markers` so far are those of the training set."""
@@ -261,7 +288,18 @@ class Problems:
         if tools and _are_described(tools, question, texts):
             tools = ()
         texts += tuple(image.digest for image in images)
-        return Problem(number, row_id, question, values, answer, variables, texts, tools, images)
+        return Problem(number, row_id, question, values, answer, variables, texts, tools, images, self._setting(number))
+
+    def row(self, number: int) -> dict[str, Any]:
+        """All columns of a row, with the types of JSON."""
+        row: dict[str, Any] = cells.plain(self.rows.rows[number - 1])
+        return dict.fromkeys(self.rows.columns) | row
+
+    def _setting(self, number: int) -> str:
+        by_path = cells_by_path(self.row(number)) if self.setting_columns else {}
+        # One file may have a seed as a number, and another as text.
+        setting = {path: str(by_path[path]) for path in self.setting_columns if by_path.get(path) is not None}
+        return str(_hash(json.dumps(setting))) if setting else ""
 
     def content(self, problem: Problem) -> int:
         """The checksum of a problem, without its place in the file. Runs record it, so it must never change."""
@@ -270,7 +308,7 @@ class Problems:
 
     def prompt(self, problem: Problem, *, source: str) -> Prompt:
         """The prompt of a problem, as far as it is known before rendering. `source` is as in `Prompt`."""
-        row = dict.fromkeys(self.rows.columns) | cells.plain(self.rows.rows[problem.number - 1])
+        row = self.row(problem.number)
         return Prompt(
             id=problem.id,
             text="",
@@ -309,7 +347,7 @@ class Problems:
         return {numbers[fingerprint]: former for former, fingerprint in recorded.items() if fingerprint in numbers}
 
     def spread(self, num_rows: int) -> dict[tuple[str, ...], int]:
-        """Row numbers of different problems by their texts: at most one from each of `num_rows` equal stretches.
+        """Row numbers of different problems by their tasks: at most one from each of `num_rows` equal stretches.
 
         Where the search starts within a stretch looks random, because a fixed step could follow a pattern in the rows.
         """
@@ -321,8 +359,8 @@ class Problems:
             start = int.from_bytes(hashlib.sha256(str(index).encode()).digest())
             for step in range(len(stretch)):
                 problem = self.at(stretch[(start + step) % len(stretch)])
-                if problem is not None and problem.texts not in row_numbers:
-                    row_numbers[problem.texts] = problem.number
+                if problem is not None and problem.task not in row_numbers:
+                    row_numbers[problem.task] = problem.number
                     break
         return row_numbers
 

@@ -84,16 +84,16 @@ def _with_recorded_hold_outs(
 
     A set that has since been given questions of the run's own prompts is evaluated without them.
     """
-    evaluation, texts, left_out = {}, set[tuple[str, ...]](), frozenset(inputs.left_out)
+    evaluation, tasks, left_out = {}, set[tuple[str, ...]](), frozenset(inputs.left_out)
     trained = frozenset(training.left_out - left_out)
     for name, prompts in held_out.items():
         problems = by_source(prompts)[0].problems
         recorded = inputs.evaluation[name].held_out if name in inputs.evaluation else {}
         if len(recorded) == len(problems.chosen or ()) and (numbers := problems.find(recorded)):
             problems = replace(problems, chosen=list(numbers), first_numbers=numbers)
-        texts.update(problem.texts for problem in (problems if problems.chosen else ()))
+        tasks.update(problem.task for problem in (problems if problems.chosen else ()))
         evaluation[name] = problems if problems.chosen else replace(problems, left_out=trained)
-    sources = [replace(source.problems, held_out=frozenset(texts), left_out=left_out) for source in by_source(training)]
+    sources = [replace(source.problems, held_out=frozenset(tasks), left_out=left_out) for source in by_source(training)]
     return JobProblems(spec=spec, pins=pins, training=sources, evaluation=evaluation, sets=decided_sets(held_out))
 
 

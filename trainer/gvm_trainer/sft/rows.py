@@ -20,6 +20,7 @@ from gvm_tasks.prompts.job_problems import sft_problems
 from gvm_tasks.prompts.order import PromptOrder
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.rows import SFT_DATASET, open_rows
+from gvm_tasks.prompts.task_settings import without_openings
 from gvm_trainer.sft.column_names import RESPONSES, USUAL_CONVERSATIONS, has_questions, missing_column, response_column
 from gvm_trainer.sft.columns import EMPTY, Columns, WorkedRow
 from gvm_trainer.sft.marks import GuessError
@@ -123,7 +124,7 @@ def worked_rows(
     has_own_rows = sft.dataset is not None
     sets, names = _open_sets(sft, training, pins, on_progress)
     columns = [Columns(spec, source, *pair) for source, pair in enumerate(zip(sets, names, strict=True))]
-    is_held_out = _held_out_test(evaluation)
+    is_held_out = _held_out_test(evaluation, training)
     digest, faults = hashlib.sha256(), Faults()
     places, held_out = array("q"), array("q")
     for source, problems in enumerate(sets):
@@ -141,7 +142,7 @@ def worked_rows(
             place = (source, number, row.problem.fingerprint, content_hash(row))
             if is_held_out(row):
                 held_out.extend(place)
-                if has_own_rows or row.problem.texts not in training[source].held_out:  # holdOut needs no warning
+                if has_own_rows or row.problem.task not in training[source].held_out:  # holdOut needs no warning
                     faults.leave_out(row.where, UnusableError(_HELD_OUT))
                 continue
             # A run that has begun must find its examples again, whatever their verdicts are now.
@@ -220,12 +221,15 @@ def _open_sets(
     return [replace(problems, keeps_unanswered=True, held_out=frozenset()) for problems in sets], names
 
 
-def _held_out_test(evaluation: Mapping[str, Problems]) -> Callable[[WorkedRow], bool]:
-    copies = {_question_of(problem) for problems in evaluation.values() for problem in problems}
-    questions = HeldOutQuestions(evaluation.items())
+def _held_out_test(evaluation: Mapping[str, Problems], training: Sequence[Problems]) -> Callable[[WorkedRow], bool]:
+    with_settings = [problems for problems in evaluation.values() if problems.setting_columns]
+    tasks = {problem.gist for problems in with_settings for problem in problems if problem.setting}
+    asking = without_openings(evaluation, training)
+    copies = {_question_of(problem) for problems in asking.values() for problem in problems}
+    questions = HeldOutQuestions(asking.items())
 
     def is_held_out(row: WorkedRow) -> bool:
-        if _question_of(row.problem) in copies:
+        if _question_of(row.problem) in copies or (tasks and row.problem.gist in tasks):
             return True
         return bool(questions and questions.in_conversation(row.problem, [turn.message for turn in row.turns]))
 

@@ -15,6 +15,7 @@ from gvm_runs.verdicts.early_stop import score_stop_message
 from gvm_tasks.datatypes.samples import Group, Rollout
 from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.prompts.task_settings import possible_settings
 from gvm_tasks.rewards.correctness import Correctness
 from gvm_tasks.rewards.given_answers import common_answers
 from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
@@ -134,12 +135,12 @@ class Evaluator:
 def merge_repeats(rows: Sequence[Group], *, reads_rows: bool, id_field: str | None) -> list[Group]:
     """One group for each different prompt, under the ID of its first row.
 
-    With `reads_rows`, an environment makes the task from the row, so all columns but the ID must be equal too.
+    With `reads_rows`, an environment makes the task from the row, so its `possible_settings` must be equal too.
     """
     groups: dict[object, Group] = {}
     for row in rows:
         prompt = row.prompt
-        columns = {name: cell for name, cell in prompt.row.items() if reads_rows and name != id_field}
+        columns = possible_settings(prompt.row, id_field) if reads_rows else {}
         key = (tuple(prompt.token_ids), tuple(image.digest for image in prompt.images), repr(columns))
         groups[key] = groups[key].with_rollouts(row.rollouts) if key in groups else row
     return list(groups.values())
