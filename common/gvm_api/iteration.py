@@ -404,7 +404,7 @@ class Sampled(Figures):
     """Response tokens divided by the time it took to generate them."""
 
     reward_parts: dict[str, RewardPart] | None = None
-    """The scores of each part of the reward, by name, if the job has `reward.parts`."""
+    """The scores of each part of the reward if the job has `reward.parts`, and an agent's named scores, by name."""
 
     reward_metrics: dict[str, float | None] | None = None
     """Means of the additional metrics that the reward returned, by name, over the samples that have them."""
@@ -419,7 +419,7 @@ class Sampled(Figures):
     """Number of tool calls."""
 
     num_tool_errors: int | None = None
-    """Tool calls that raised an exception, which the policy received as text."""
+    """Tool calls that raised an exception or fit no tool, which the policy received as text."""
 
     tool_error_message: str | None = None
     """The most frequent of these exceptions; null if there was none."""
