@@ -84,7 +84,7 @@ def failure_of(error: Exception) -> AgentFailure | None:
     suspect = error if mistake is None else mistake.__cause__  # LiteLLM gives a model's mistake the status 500
     if suspect is not None and as_transient(suspect) is not None:
         return None
-    kind, subject = ("model", "") if mistake else _kind_of(causes[-1])
+    kind, subject = _kind_of(mistake or causes[-1])
     return AgentFailure(raised(error), traceback_of(error), type(error).__name__, kind, subject[:_MAX_CHARACTERS])
 
 
@@ -110,6 +110,8 @@ def _is_model_mistake(error: BaseException) -> bool:
 
 
 def _kind_of(error: BaseException) -> tuple[FailureKind, str]:
+    if _is_model_mistake(error):
+        return "model", ""
     if (text := _unparsed_text(error)) is not None:
         return "unparsed", text
     if isinstance(error, KeyError):

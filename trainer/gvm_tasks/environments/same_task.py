@@ -116,7 +116,7 @@ class _Listener:
         self.first_read = self.first_read or token_ids
         return Completion(
             request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, constraint=constraint),
-            token_ids=np.array(token_ids[-1:], np.int32),
+            token_ids=np.array(list(token_ids)[-1:], np.int32),
             logprobs=np.zeros(1, np.float32),
             finish_reason="length",
             policy_version=0,
