@@ -17,7 +17,7 @@ from gvm_trainer.run_state import RunState
 
 async def begin(loop: TrainingLoop) -> RunState:
     """The state of a new run. From now on the job counts as started."""
-    state = await loop.checkpointer.restore()
+    state = await loop.checkpointer.restore(reevaluated={})
     loop.reporter.running()
     return state
 
