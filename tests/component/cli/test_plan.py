@@ -575,7 +575,8 @@ def test_a_remedy_gives_a_job_that_fits_and_has_no_warning(tmp_path: Path, gpu: 
     file = write_job(tmp_path, learner=learner, rollout={"replicas": 1, "colocate": colocate})
     (tmp_path / "config.json").write_text(json.dumps(QWEN_7B))
     problem = json.loads(planned(str(file), "--gpu", gpu, "--json").stdout)["problems"][0]
-    changes = [change.replace(": ", "=", 1) for change in problem.partition("; set ")[2].split(" and ")]
+    for_new_run = problem.partition("; set ")[2].partition(". ")[0]
+    changes = [change.replace(": ", "=", 1) for change in for_new_run.split(" and ")]
     done = planned(str(file), "--gpu", gpu, *(f"--set={change}" for change in changes))
     assert (done.exit_code, done.stderr) == (0, ""), problem
     assert ("model.lora" in problem) == ("learner.learningRate=3e-05" in changes) == (colocate and gpu != "H100")

@@ -8,12 +8,15 @@ from public_configs import CONFIGS
 
 from gvm_api.gpu_time.gpus import GB, GPUS
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE, SLEEP_MODE
+from gvm_api.job_file.changes import ON_RESUME, differences
 from gvm_api.load import validate_job
 from gvm_checks.plan.estimate import Estimate
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.remedies import faults
 from gvm_checks.plan.server_options import options_beside_learner
 from gvm_checks.plan.workload import default_assumptions
+from gvm_cli.records.recorded_job import with_changes
+from gvm_runs.adjustments import is_adjustable
 
 GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
 
@@ -67,4 +70,25 @@ def test_an_overlap_that_does_not_fit_names_what_helps():
     assert fault.startswith("spec.algorithm.maxStaleness: 1 samples during training, but")
     assert "; set learner." in fault
     (fault,) = plan("Qwen2.5-1.5B", "H200", staleness=1, options={SLEEP_MODE: True})[1]
-    assert fault.endswith("set algorithm.maxStaleness: 0")
+    assert "; set algorithm.maxStaleness: 0" in fault
+    assert fault.endswith(f"set rollout.engineArgs.{SLEEP_MODE}: false")
+
+
+@pytest.mark.parametrize(
+    ("lora", "offload", "staleness", "tokens"), [({}, "none", 1, 24_576), (None, "optimizer", 0, 65_536)]
+)
+def test_a_run_whose_limit_has_grown_too_far_gets_advice_that_it_can_follow(lora, offload, staleness, tokens):
+    model, gpu = "Qwen3-4B", "A100-40"
+    manifest = new_job(rollout=GPU | {"colocate": True, "maxResponseTokens": 8192}, learner=GPU | {"offload": offload})
+    manifest["spec"] |= {"model": {"path": "m", "lora": lora}, "algorithm": {"maxStaleness": staleness}}
+    grown = with_changes(validate_job(manifest), [f"rollout.maxResponseTokens={tokens}"])
+    shape, assumed = model_shape(CONFIGS[model]), default_assumptions(grown.spec)
+    (fault,) = faults(Estimate(grown, shape, gpu, assumed))
+    assert "A resumed run cannot change" in fault
+
+    overrides = fault.rpartition("set ")[2].replace(": ", "=").split(" and ")
+    followed = with_changes(grown, overrides)
+    assert faults(Estimate(followed, shape, gpu, assumed)) == []
+    assert followed.spec.rollout.max_response_tokens > 8192
+    for change in differences(grown.spec, followed.spec):
+        assert change.affects <= ON_RESUME or is_adjustable(change.field)

@@ -134,7 +134,8 @@ async def make_room(urls: Sequence[str], spec: JobSpec) -> Room:
             "spec.algorithm.maxStaleness",
             f"{spec.algorithm.max_staleness} samples during training, but servers and learner have to take turns on "
             "these GPUs",
-            "set it to 0, or make both fit, for example with a lower learner.microBatchTokens; gvm plan shows how",
+            "make both fit with a lower learner.microBatchTokens or rollout.maxResponseTokens, as gvm plan shows. "
+            "A new run can also set it to 0",
         )
     await _call_servers(sleeping, ServerControl.sleep, timeout_seconds)
     return Room(sleeping=sleeping, taken=max(share or 0.0 for share in shares.values()))

@@ -179,7 +179,7 @@ def test_a_server_that_stays_is_left_alone_and_keeps_its_share(server: FakeServe
 
 
 def test_roles_that_take_turns_cannot_overlap(server: FakeServer) -> None:
-    with pytest.raises(InvalidInputError, match=r"spec\.algorithm\.maxStaleness: 1 .* take turns .*; set it to 0"):
+    with pytest.raises(InvalidInputError, match=r"spec\.algorithm\.maxStaleness: 1 .* rollout\.maxResponseTokens"):
         asyncio.run(make_room([server.url], colocated_job(**{"algorithm/maxStaleness": 1})))
 
 
