@@ -33,14 +33,16 @@ def register() -> None:
     from vllm import ModelRegistry
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
-    from vllm.v1.worker.worker_base import WorkerBase
+    from vllm.v1.worker.worker_base import WorkerBase, WorkerWrapperBase
 
     from gvm_vllm.fingerprints_endpoint import WORKER_METHOD, of_worker
+    from gvm_vllm.sleeping import keep_constants
 
     use_pillow()
     follow_tokenizer_files()
     _cache_only_between_chunks()
     setattr(WorkerBase, WORKER_METHOD, of_worker)  # --worker-extension-cls stays the user's
+    keep_constants(WorkerWrapperBase)
     for module, model in _MODELS.items():
         ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")
     if current_platform.is_cpu():
