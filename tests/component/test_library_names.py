@@ -19,16 +19,20 @@ NAMES = {
     "accelerate.data_loader": "base_dataloader",
     "deepspeed.accelerator.cuda_accelerator": "available_memory",
     "deepspeed.ops.__init__": "__compatible_ops__",
-    "deepspeed.runtime.engine": "_do_optimizer_sanity_check",
+    "deepspeed.runtime.engine": "_do_optimizer_sanity_check allreduce_gradients",
     "deepspeed.runtime.zero.partition_parameters": "ds_id ds_shape ds_status ds_tensor",
     "deepspeed.runtime.zero.stage3": "averaged_gradients fp32_partitioned_groups_flat optimizer",
     "deepspeed.runtime.zero.stage_1_and_2": """
         _hp_optimizer_states_linked _lazy_init_hp_params_optimizer_state _link_all_hp_params averaged_gradients
-        bit16_groups optimizer round_robin_bit16_groups round_robin_gradients single_partition_of_fp32_groups""",
+        bit16_groups optimizer process_gradients round_robin_bit16_groups round_robin_gradients
+        single_partition_of_fp32_groups""",
     "deepspeed.utils.groups": "_WORLD_GROUP",
     "deepspeed.utils.mixed_precision_linkage": "_hp_mapping",
     "mpmath.ctx_mp_python": "_mpf_",
     "torch._dynamo.decorators": "mark_static",
+    "torch._functorch.config": "force_non_lazy_backward_lowering",
+    "torch._inductor.config": "mix_order_reduction",
+    "torch.autograd.graph": "_sequence_nr",
     "torch.fx.experimental._config": "use_duck_shape",
     "torch.nn.modules.module": "_non_persistent_buffers_set",
     "transformers.configuration_utils": "is_encoder_decoder",
@@ -40,7 +44,7 @@ NAMES = {
     "transformers.models.cohere.configuration_cohere": "logit_scale",
     "transformers.models.deepseek_v3.configuration_deepseek_v3": "kv_lora_rank num_experts_per_tok",
     "transformers.models.falcon.modeling_falcon": "FalconLinear",
-    "transformers.models.gemma2.configuration_gemma2": "final_logit_softcapping",
+    "transformers.models.gemma2.configuration_gemma2": "final_logit_softcapping sliding_window",
     "transformers.models.gemma3.modeling_gemma3": "embed_scale language_model",
     "transformers.models.granite.configuration_granite": "logits_scaling",
     "transformers.models.idefics3.modeling_idefics3": "text_model",
@@ -76,9 +80,9 @@ IN_RELEASES = {
     "vllm.utils.cpu_triton_utils": "<0.34",
 }
 """The modules that we only use in some releases of vLLM."""
-OF_PYTHON = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "__func__", "errno"}
+OF_PYTHON = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "__dict__", "__func__", "errno"}
 IN_MODEL_FILES = {"auto_map", "quantization_config"}
-OF_TENSORS = {"_base"}  # written in C, so no source defines it; the tests of the plan read it
+OF_TENSORS = {"_base", "variable"}  # written in C, so no source defines them; other tests read them
 SET_BY_US = {"_loaded_values", "_snapshot_data", "_utf8", "video_processor"}
 ON_LIBRARIES = re.compile(r"gvm_trainer/(engine|export|weight_sync)/|gvm_tasks/images/|gvm_vllm/|gvm_trl/")
 """The code in which `getattr` and `hasattr` look at libraries' objects. Elsewhere those are mostly the user's."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 from weakref import WeakSet
 
+import torch
 from torch import Tensor, UntypedStorage, nn
 
 _DROPPING_LEVEL = 2
@@ -33,7 +34,8 @@ class Constants:
     def save(self) -> None:
         """Copy them to the host's memory, unless they are there already because the server sleeps."""
         for storage in set(self._storages) - self._saved.keys():
-            self._saved[storage] = UntypedStorage(storage.nbytes(), device="cpu").copy_(storage)
+            on_host = torch.empty(storage.nbytes(), dtype=torch.uint8, device="cpu").untyped_storage()
+            self._saved[storage] = on_host.copy_(storage)
 
     def restore(self) -> None:
         """Copy back what was saved, to the addresses that CUDA graphs know."""

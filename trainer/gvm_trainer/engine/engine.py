@@ -4,6 +4,7 @@ Every method is collective: all ranks call it, and each does its part. Samples a
 other ranks pass None and receive their share.
 """
 
+import logging
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
@@ -27,16 +28,17 @@ from gvm_trainer.engine import measurements
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
-from gvm_trainer.engine.forward_checks import check_forward_passes
+from gvm_trainer.engine.forward_checks import check_forward_passes, check_sharding
+from gvm_trainer.engine.fusion_check import checked_fusion, not_compiled
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.grad_norms.gradients import require_closed_form
+from gvm_trainer.engine.gradient_order import GradientOrder, needs_order
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.engine.learning_rate import learning_rate
 from gvm_trainer.engine.loading import ModelLoader
 from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.fusion import Fusion
-from gvm_trainer.engine.model.fusion_check import checked_fusion
 from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
@@ -54,6 +56,8 @@ from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.process.hardware import RankFacts, survey
 from gvm_trainer.process.stopping import StoppedError
+
+logger = logging.getLogger(__name__)
 
 
 class Engine:
@@ -87,6 +91,7 @@ class Engine:
         optimizer = build_optimizer(policy, spec.learner)
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
+        self._gradient_order = GradientOrder(self.engine, gang) if needs_order(self.engine, gang) else None
         self.reference, self._tuned_reference = self.loader.reference(self.policy)
         self._hooks = list(hooks_of(self))
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
@@ -95,7 +100,7 @@ class Engine:
         self.fusion: Fusion | None = None
         if spec.learner.compile:
             self._begin_update(0.0)
-            checked = checked_fusion(self.policy, spec.learner, gang.device, shares_prefixes=self.shares_prefixes)
+            checked = checked_fusion(self.policy, self._results, spec, gang, shares_prefixes=self.shares_prefixes)
             if isinstance(checked, Fusion):
                 self.fusion = checked
             else:
@@ -109,7 +114,11 @@ class Engine:
         )
         if took_rows and not policy.takes_rows and isinstance(self.reference, nn.Module):
             cast(TokenLogprobs, self.reference).pad_sequences()
-        if self.spec.learner.zero_stage == 3:  # a checkpoint may replace the weights that these checks have gathered
+        if self.spec.learner.zero_stage == 3:
+            if self.gang.size > 1:
+                for module in (policy, *self.auxiliary_models):
+                    check_sharding(module, self.gang.device)
+            # A checkpoint may replace the weights that these checks have gathered.
             self.engine.optimizer.empty_partition_cache()
         if warning := kernel_warning(policy.model.config, self.gang.device):
             self.warnings.append(warning)
@@ -144,9 +153,10 @@ class Engine:
                     raise StoppedError
                 self.engine.set_gradient_accumulation_boundary(number == len(shard))
                 batch = batch.to(self.gang.device)
-                with torch.no_grad():  # first, while there are no activations in memory
-                    reference_logprobs = None if self.reference is None else self.reference(batch).logprobs
-                scores, measured = self._forward(batch)
+                reference_logprobs = self._reference_logprobs(batch)  # first, while no activations are in memory
+                scores, measured = self._forward(self.engine, batch)
+                if (masked := self.loss.masked(scores, batch)) is not None:
+                    measured["masked"] = masked
                 rows.append(measured)
                 loss, stats = self.loss(scores, batch, reference_logprobs)
                 logprobs.append(scores.logprobs.detach())
@@ -206,24 +216,50 @@ class Engine:
     def _training_on[Batch: TokenBatch](self, shard: Shard[Batch]) -> Iterator[None]:
         """The block for an update's passes. ZeRO 3 recomputes everything, because that gathers weights on all ranks."""
         with ExitStack() as blocks:
-            if self.fusion is not None:
-                blocks.enter_context(self.fusion.active())
+            blocks.enter_context(self._fused())
             if self.gang.device.type == "cuda" and self.spec.learner.zero_stage < 3:
                 blocks.enter_context(self.policy.recomputation.in_update(shard.sizes))
             yield
 
+    @contextmanager
+    def _fused(self) -> Iterator[None]:
+        """A block for compiled passes. If compiling fails in it on any rank, all ranks are eager from then on."""
+        with nullcontext() if self.fusion is None else self.fusion.active():
+            yield
+        own_fault = None if self.fusion is None else self.fusion.fault
+        if self.spec.learner.compile and (fault := self.gang.first_fault(own_fault)):
+            self.fusion = None
+            logger.warning("from now on, %s", not_compiled(fault))
+
     def _backward(self, loss: Tensor) -> None:
+        if self._gradient_order is not None:
+            self._gradient_order.agree(loss)
         # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
         self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
 
-    def _forward(self, batch: TrainingBatch) -> tuple[TokenScores, Tensors]:
-        """The policy's scores of a micro-batch, and its rows of the arrays in `UpdateStats`."""
+    @torch.no_grad()
+    def _reference_logprobs(self, batch: TrainingBatch) -> Tensor | None:
+        return None if self.reference is None else self.reference(batch).logprobs
+
+    def _forward(self, policy: nn.Module, batch: TrainingBatch) -> tuple[TokenScores, Tensors]:
+        """The policy's scores of a micro-batch, and the hooks' rows of the arrays in `UpdateStats`."""
         arguments = {name: value for hook in self._hooks for name, value in hook.before_forward(batch).items()}
-        scores = self.engine(batch, **arguments)
+        scores = policy(batch, **arguments)
         rows = {name: row for hook in self._hooks for name, row in hook.after_forward(batch, scores).items()}
-        if (masked := self.loss.masked(scores, batch)) is not None:
-            rows["masked"] = masked
         return scores, rows
+
+    def _results(self, batch: TrainingBatch) -> dict[str, Tensor]:
+        """All that an update's forward passes give, for `fusion_check`. DeepSpeed's engine takes no part."""
+        reference_logprobs = self._reference_logprobs(batch)
+        scores, rows = self._forward(self.policy, batch)
+        results = {
+            "log-probabilities": scores.logprobs,
+            "entropy": scores.entropy,
+            "divergence from the teacher": scores.divergence,
+            "reference policy": reference_logprobs,
+            **{f"measurement {name}": row for name, row in rows.items()},
+        }
+        return {name: values for name, values in results.items() if values is not None}
 
     def _scatter[Batch: TokenBatch](
         self,
@@ -267,7 +303,7 @@ class Engine:
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
         shard = self._scatter(sequences, measurements.collate_scoring, columns, may_share=not with_norms)
         is_old = self.spec.algorithm.old_logprobs == "learner"  # those must be rounded as in the updates
-        fused = self.fusion.active() if self.fusion and not (with_norms or dither) and is_old else nullcontext()
+        fused = self._fused() if is_old and not (with_norms or dither) else nullcontext()
         kind = self.spec.allocation.grad_norm.parameters if with_norms else None
         with dithered(self.policy, dither, seed, self.gang.device), fused:
             return measurements.measure_scores(

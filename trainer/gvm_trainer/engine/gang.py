@@ -110,6 +110,16 @@ class Gang:
         dist.all_gather_object(values, value, group=group or self.control)
         return values
 
+    def first_fault(self, fault: str | None) -> str | None:
+        """The fault of the first rank that has one, on every rank."""
+        return next(filter(None, self.all_gather(fault)), None)
+
+    def from_leader[T](self, value: T) -> T:
+        """The leader's value, on every rank."""
+        box = [value]
+        dist.broadcast_object_list(box, src=0, group=self.control)
+        return box[0]
+
     def decide(self, decision: bool) -> bool:
         """The leader's decision, on every rank."""
         flag = torch.tensor(int(decision))

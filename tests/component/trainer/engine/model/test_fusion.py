@@ -11,13 +11,13 @@ from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import LoraSpec
 from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_trainer.engine.fusion_check import fusion_fault, made_up_batches
 from gvm_trainer.engine.model import fusion as fusion_module
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.fusion import Fusion
-from gvm_trainer.engine.model.fusion_check import fusion_fault
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import switch_off_dropout
-from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch, SketchSum
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
 
@@ -25,7 +25,6 @@ from gvm_trainer.losses.prefixes import PrefixTree
 pytestmark = pytest.mark.filterwarnings("ignore:The .grad attribute of a Tensor that is not a leaf")
 
 NEEDS_GPU = [pytest.mark.gpu, pytest.mark.skipif(not torch.cuda.is_available(), reason="no NVIDIA GPU")]
-CPU = torch.device("cpu")
 SIZES = {"vocab_size": 300, "hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 3}
 
 
@@ -96,21 +95,108 @@ def test_adapted_layers_share_their_graph(compile_with):
     assert len(graphs) == 1
 
 
-def _doubling(graph, _inputs):
-    return lambda *inputs: [2 * out if torch.is_tensor(out) and out.requires_grad else out for out in graph(*inputs)]
+def _scaling_gradients(factor, *, is_wrong=lambda _weight: True):
+    """A backend whose results are right, and whose gradients of some weights are not."""
+
+    def backend(graph, _inputs):
+        def altered(value):
+            if isinstance(value, torch.nn.Parameter) and value.requires_grad and is_wrong(value):
+                value = value.clone()
+                value.register_hook(lambda gradient: factor * gradient)
+            return value
+
+        return lambda *inputs: graph(*map(altered, inputs))
+
+    return backend
+
+
+def _doubling_sketches(graph, _inputs):
+    def altered(output):
+        return 2 * output if output.shape[1:] == (NUM_BUCKETS,) else output
+
+    return lambda *inputs: [altered(output) if torch.is_tensor(output) else output for output in graph(*inputs)]
 
 
 def _failing(_graph, _inputs):
     raise OSError("no compiler")
 
 
+def fault_of(policy):
+    maps = HeadSketch(num_vocab=300, width=32, seed=0)
+
+    def forward(batch):
+        sketch = SketchSum(maps, num_samples=len(batch.lengths))
+        return {"log-probabilities": policy(batch, sketch).logprobs, "sketches": sketch.sketches()}
+
+    batches = made_up_batches(policy, num_tokens=24, longest=24, shares_prefixes=False, has_turns=True)
+    return fusion_fault(Fusion(policy), forward, list(batches))
+
+
 @pytest.mark.parametrize(
-    ("backend", "expected"), [("eager", None), (_doubling, "changes the gradient"), (_failing, "torch.compile fails")]
+    ("backend", "has_adapter", "expected"),
+    [
+        ("eager", True, None),
+        (_scaling_gradients(0.7, is_wrong=lambda weight: weight.ndim == 1), False, "layernorm by 30%"),
+        (_scaling_gradients(1.5, is_wrong=lambda weight: len(weight) == 4), True, "lora_A.default by 50%"),
+        (_doubling_sketches, False, "changes the sketches by 100%"),
+        (_failing, False, "torch.compile fails"),
+    ],
 )
-def test_the_check_tells_a_working_compiler_from_a_wrong_and_a_missing_one(compile_with, backend, expected):
+def test_the_check_tells_a_working_compiler_from_a_wrong_and_a_missing_one(
+    compile_with, backend, has_adapter, expected
+):
+    compile_with(backend)
+    policy = policy_of(has_adapter=has_adapter, temperature=0.7)
+    weights = [weight.clone() for weight in policy.parameters()]
+    fault = fault_of(policy)
+    assert fault is None if expected is None else expected in fault
+    assert not any("forward" in vars(module) for module in (policy, *policy.decoder.layers))
+    assert all(weight.grad is None for weight in policy.parameters())
+    assert all(map(torch.equal, policy.parameters(), weights, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("window", "longest", "expected"), [(None, 900, [128]), (200, 900, [128, 202]), (200, 99, [99])]
+)
+def test_the_check_fills_a_micro_batch_on_each_side_of_the_window(window, longest, expected):
+    policy = policy_of()
+    policy.model.config.sliding_window = window
+    batches = list(made_up_batches(policy, num_tokens=16_384, longest=longest, shares_prefixes=True, has_turns=False))
+    assert [int(batch.lengths.max()) for batch in batches[::2]] == expected
+    assert [batch.prefixes is not None for batch in batches] == [False, True] * len(expected)
+    assert all(16_384 - 128 < len(batch.input_ids) <= 16_384 for batch in batches)
+
+
+def test_the_check_of_a_job_with_turns_has_a_constrained_one():
+    plain, constrained = made_up_batches(policy_of(), num_tokens=24, longest=24, shares_prefixes=False, has_turns=True)
+    assert plain.masks is None
+    assert constrained.masks.is_constrained.tolist() == (constrained.rows == 0).tolist()
+
+
+def test_a_head_that_fails_in_the_backward_pass_leaves_the_gradient_right(compile_with):
+    has_forward_ended = []
+    compile_with(lambda graph, inputs: _failing(graph, inputs) if has_forward_ended else graph)
+    policy = policy_of()
+    expected = results(policy, (9, 14))
+    policy.register_forward_hook(lambda *_: has_forward_ended.append(True))
+    fusion = Fusion(policy)
+    with fusion.active():
+        found = results(policy, (9, 14))
+    assert "torch.compile fails" in fusion.fault
+    assert (found[-1] - expected[-1]).norm() < 0.03 * expected[-1].norm()
+
+
+def test_a_layer_that_fails_halfway_leaves_the_gradient_right(compile_with):
+    graphs = []  # on a CPU, attention divides a layer into several
+
+    def backend(graph, inputs):
+        graphs.append(graph)
+        return _failing(graph, inputs) if len(graphs) > 1 else graph
+
     compile_with(backend)
     policy = policy_of()
-    fault = fusion_fault(Fusion(policy), CPU, max_tokens=24, shares_prefixes=False)
-    assert fault is None if expected is None else expected in fault
-    assert not any("forward" in vars(layer) for layer in policy.decoder.layers)
-    assert all(parameter.grad is None for parameter in policy.parameters())
+    fusion = Fusion(policy)
+    with fusion.active():
+        found = results(policy, (9, 14))
+    assert "torch.compile fails" in fusion.fault
+    assert all(map(torch.equal, found, results(policy, (9, 14)), strict=True))
