@@ -43,7 +43,9 @@ class IndexedRows:
     def agree_with(self, answer: object) -> NDArray[np.bool]:
         """For each row, whether its answer is this one, or either is the other after rounding."""
         value, margin = _value_and_margin(str(answer))
-        return np.abs(np.asarray(self._values) - value) <= np.maximum(np.asarray(self._margins), margin)
+        distances: NDArray[np.float64] = np.abs(np.asarray(self._values) - value)
+        margins: NDArray[np.float64] = np.maximum(np.asarray(self._margins), margin)
+        return distances <= margins
 
     def tokens(self, row: int) -> list[str]:
         """A row's words, numbers and operators, in lower case."""
