@@ -181,7 +181,7 @@ def _plan_in_cluster(job: GVMTrainingJob, model_paths: Sequence[str], named_run:
     return jobs, source_run
 
 
-def _check(job: GVMTrainingJob, source_run: Path | None) -> list[SpecProblem]:
+def _check(job: GVMTrainingJob, source_run: Path | None = None) -> list[SpecProblem]:
     """Run `check_job`, and drop its warnings about training."""
     try:
         remarks = check_job(job, runs_here=True, trains=False, pins=pins_of_evaluation(job.spec, source_run))
