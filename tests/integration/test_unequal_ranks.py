@@ -63,7 +63,7 @@ def results(folder, num_ranks, names):
     "names",
     [
         pytest.param(
-            ["failure_at_start/2", *cases(["unused_module"], ["2", "once-bfloat16", "3"])],
+            ["later_failure/2", "failure_at_start/2", *cases(["unused_module"], ["2", "once-bfloat16", "3"])],
             id="typical",
         ),
         pytest.param(

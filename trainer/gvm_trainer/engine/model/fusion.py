@@ -83,8 +83,8 @@ class Fusion:
         except FailOnRecompileLimitHit:
             self.fault = f"torch.compile has met more than {_MOST_CASES} cases of one function"
         except TorchDynamoException as failure:
-            first_line = str(failure).strip().partition("\n")[0]
-            self.fault = f"torch.compile fails ({first_line})"
+            first_lines = str(failure).strip().splitlines()[:2]  # the first may only name the backend
+            self.fault = f"torch.compile fails ({' '.join(first_lines).strip()})"
 
     def _restore_layers(self) -> None:
         for layer in self.layers:

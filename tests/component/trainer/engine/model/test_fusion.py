@@ -139,7 +139,7 @@ def fault_of(policy):
         (_scaling_gradients(0.7, is_wrong=lambda weight: weight.ndim == 1), False, "layernorm by 30%"),
         (_scaling_gradients(1.5, is_wrong=lambda weight: len(weight) == 4), True, "lora_A.default by 50%"),
         (_doubling_sketches, False, "changes the sketches by 100%"),
-        (_failing, False, "torch.compile fails"),
+        (_failing, False, "OSError: no compiler"),
     ],
 )
 def test_the_check_tells_a_working_compiler_from_a_wrong_and_a_missing_one(
