@@ -685,6 +685,7 @@ spec:
                     description: 'Who answers each `model` that an agent''s requests name: the `policy`; the policy but `untrained`, without a loss on those turns; or the `external` service that the client
                       would reach without gvm. Only needed if an episode names more than one model, such as a judge or a simulated user.'
                     maxProperties: 32
+                    default: {}
                     additionalProperties:
                       type: string
                       enum:
@@ -3047,8 +3048,8 @@ spec:
           message: spec.environment.class cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||has(oldSelf.status.specDiffers)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||!has(self.spec.environment.agent)||!has(oldSelf.spec.environment.agent)||self.spec.environment.agent==oldSelf.spec.environment.agent'
           message: spec.environment.agent cannot be changed after the start; change it back, rename, or delete a failed job
-        - rule: '!has(oldSelf.status.startTime)||has(oldSelf.status.specDiffers)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||!has(self.spec.environment.models)||!has(oldSelf.spec.environment.models)||self.spec.environment.models==oldSelf.spec.environment.models'
-          message: spec.environment.models cannot be changed after the start; change it back, rename, or delete a failed job
+        - rule: '!has(oldSelf.status.startTime)||has(oldSelf.status.specDiffers)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.models==oldSelf.spec.environment.models'
+          message: 'spec.environment.models cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||has(oldSelf.status.specDiffers)||!has(self.spec.environment)||!has(oldSelf.spec.environment)||!has(self.spec.environment.maxTurns)||!has(oldSelf.spec.environment.maxTurns)||self.spec.environment.maxTurns==oldSelf.spec.environment.maxTurns'
           message: spec.environment.maxTurns cannot be changed after the start; change it back, rename, or delete a failed job
         - rule: '!has(oldSelf.status.startTime)||has(oldSelf.status.specDiffers)||self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||!has(self.spec.environment.stepTimeoutSeconds)||!has(oldSelf.spec.environment.stepTimeoutSeconds)||self.spec.environment.stepTimeoutSeconds==oldSelf.spec.environment.stepTimeoutSeconds'

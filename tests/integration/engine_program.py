@@ -65,6 +65,8 @@ def typical_cases(out: Path, gang: Gang) -> None:
         "bfloat16-lora": case(build_engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang)),
         "shared-lora2": shared_case(spec(policy, 2, 64, lora=LORA, gradientCheckpointing=True), gang),
         "accumulation-2": accumulation_case(policy, 2, gang),
+        "pieces": pieces_case(spec(policy, 2, 40), gang),
+        "no-pieces": pieces_case(spec(policy, 2, 100_000), gang),
     }
     if gang.is_leader:
         torch.save({"cases": cases, "samples": samples(), "coefficients": coefficients()}, out / "results.pt")
@@ -214,6 +216,24 @@ def shared_case(job: JobSpec, gang: Gang) -> dict[str, Any]:
         "num_read": sum(num_read),
         "warnings": list(map(str, engine.warnings)),
     }
+
+
+def pieces_case(job: JobSpec, gang: Gang) -> dict[str, Any]:
+    """An update on episodes with a part for every six tokens, and the most tokens that the leader read at once."""
+    episodes = []
+    for number, each in enumerate(samples()[:5]):
+        names = ("response_token_ids", "old_logprobs", "rollout_logprobs", "advantages")
+        longer = {name: np.tile(getattr(each, name), 5) for name in names}
+        positions = np.arange(len(longer["advantages"]))
+        starts = tuple(positions[::6].tolist()[number % 2 :])
+        episodes.append(replace(each, **longer, starts=starts, loss_mask=positions % 6 > 0))
+    engine, num_read, result = build_engine(job, gang), [], {}
+    engine.policy.embedding.register_forward_hook(lambda _, inputs, __: num_read.append(inputs[0].numel()))
+    result["scores"] = [score.logprobs for score in engine.score(episodes, None, False)[0]]
+    result["sketches"] = engine.sketch(episodes)
+    gate = UpdateGate(allows_step=lambda logprobs: result.update(at_gate=logprobs) or True)
+    result["update"] = engine.update(episodes, 0, gate)
+    return result | {"most_read": max(num_read)}
 
 
 def baseline_case(policy: Path, stage: int, gang: Gang) -> dict[str, Any]:

@@ -490,6 +490,17 @@ def test_test_samples_are_distinct_and_have_mixed_advantages(run: tuple[Path, Re
     assert np.abs(run[1]["coefficients"]).min() > 0
 
 
+def check_that_long_episodes_fit_a_micro_batch_and_give_the_same_results(cases):
+    divided, whole = cases["pieces"], cases["no-pieces"]
+    assert divided["most_read"] <= 40 < whole["most_read"]
+    for name in ("scores", "at_gate", "sketches"):
+        for ours, expected in zip(divided[name], whole[name], strict=True):
+            np.testing.assert_allclose(ours, expected, rtol=1e-3, atol=1e-4)
+    update, expected = divided["update"], whole["update"]
+    assert (update.loss, update.grad_norm) == pytest.approx((expected.loss, expected.grad_norm), rel=1e-4)
+    assert (update.num_samples, len(update.num_computed), len(update.for_baseline)) == (5, 5, 5)
+
+
 def test_two_ranks_match_plain_pytorch_in_the_typical_cases(tmp_path):
     """All other cases are slow."""
     save_policy(tmp_path / "policy")
@@ -503,4 +514,5 @@ def test_two_ranks_match_plain_pytorch_in_the_typical_cases(tmp_path):
     test_a_saved_model_is_a_plain_folder_that_scores_as_the_engine_does(run, "zero3-64")
     test_bfloat16_trains_as_float32_does_to_its_precision(run, "bfloat16-lora")
     test_bfloat16_gradients_of_many_micro_batches_add_up_in_float32(run, "2")
+    check_that_long_episodes_fit_a_micro_batch_and_give_the_same_results(run[1]["cases"])
     test_updates_with_shared_prefixes_equal_plain_pytorchs(run, "shared-lora2")

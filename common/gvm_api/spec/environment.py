@@ -36,7 +36,7 @@ class EnvironmentSpec(SpecPart):
     """A class with a method `run(data, **kwargs)`, or such a function, as `package.module:name`. It gets the row, and
     `base_url` and `api_key` of an OpenAI-compatible endpoint that serves the policy. It may return the reward."""
 
-    models: Learning[dict[str, ModelRole]] = Field(default={}, max_length=32)
+    models: Limits[dict[str, ModelRole]] = Field(default={}, max_length=32)
     """Who answers each `model` that an agent's requests name: the `policy`; the policy but `untrained`, without a loss
     on those turns; or the `external` service that the client would reach without gvm. Only needed if an episode names
     more than one model, such as a judge or a simulated user."""

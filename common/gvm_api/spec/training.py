@@ -175,6 +175,11 @@ class AlgorithmSpec(SpecPart):
         return self.reward_weight != 0
 
     @property
+    def has_loss_by_token(self) -> bool:
+        """Whether a token's loss is known not to depend on the other tokens of its sample."""
+        return self.loss != "gspo" and "loss" not in self.own_functions and self.mask_mismatch_above is None
+
+    @property
     def own_functions(self) -> dict[str, str]:
         """The user's loss and advantage as "package.module:function", by field."""
         named = {"loss": None if self.loss in LOSSES else self.loss, "advantage": self.advantage}

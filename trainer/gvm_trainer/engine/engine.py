@@ -43,6 +43,7 @@ from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
 from gvm_trainer.engine.optimizer import build_optimizer, step_if_finite
+from gvm_trainer.engine.pieces import Pieces
 from gvm_trainer.engine.scatter import Shard, by_sequence, gather_rows, scatter
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.sketches import HeadSketch
@@ -141,7 +142,8 @@ class Engine:
         """
         self._begin_update(learning_rate(self.spec, num_updates=self.num_updates, position=position))
         samples = samples or ()
-        shard = self._scatter(samples, collate)
+        pieces = self._pieces(samples, is_sum=self.spec.algorithm.has_loss_by_token)
+        shard = self._scatter(pieces.sequences, collate)
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64, device=self.gang.device)
         rows: list[Tensors] = []
         logprobs: list[Tensor] = []
@@ -160,7 +162,7 @@ class Engine:
                 rows.append(measured)
                 loss, stats = self.loss(scores, batch, reference_logprobs)
                 logprobs.append(scores.logprobs.detach())
-                if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
+                if is_gated and number == len(shard) and not self._allows_step(gate, shard, pieces, logprobs):
                     # With a gradient of NaN, every kind of optimiser drops the gradients that it has accumulated.
                     loss = loss + scores.logprobs.sum() * math.nan
                 self._backward(loss)
@@ -174,18 +176,21 @@ class Engine:
             learning_rate=float(self.engine.optimizer.param_groups[0]["lr"]),
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
-            num_computed=shard.num_computed,
-            **arrays,
+            num_computed=pieces.summed(shard.num_computed),
+            **{name: pieces.summed(array) for name, array in arrays.items()},
         )
         if not update_stats.is_skipped:
             self.num_updates += 1
         return update_stats
 
     def _allows_step[Batch: TokenBatch](
-        self, gate: UpdateGate, shard: Shard[Batch], samples: Sequence[TokenSequence], logprobs: list[Tensor]
+        self, gate: UpdateGate, shard: Shard[Batch], pieces: Pieces[TrainingSample], logprobs: list[Tensor]
     ) -> bool:
         gathered = self.gang.gather({"logprobs": torch.cat(logprobs).float().cpu()})["logprobs"]
-        return self.gang.decide(self.gang.is_leader and gate.allows_step(by_sequence(gathered, shard, samples)))
+        if not self.gang.is_leader:
+            return self.gang.decide(False)
+        by_sample = pieces.joined(by_sequence(gathered, shard, pieces.sequences))
+        return self.gang.decide(gate.allows_step(by_sample))
 
     def sft_update(self, sequences: Sequence[TokenSequence] | None, rate: float) -> tuple[float, float]:
         """One step on the mean of −log π over all learned tokens, at temperature 1. Returns loss and gradient norm."""
@@ -261,6 +266,11 @@ class Engine:
         }
         return {name: values for name, values in results.items() if values is not None}
 
+    def _pieces[S: TokenSequence](self, sequences: Sequence[S], *, is_sum: bool) -> Pieces[S]:
+        """Divide long episodes, if what is computed from them is a sum over their tokens."""
+        leaders = sequences if self.gang.is_leader else ()
+        return Pieces.of(leaders, self.spec.learner.micro_batch_tokens if is_sum else None)
+
     def _scatter[Batch: TokenBatch](
         self,
         sequences: Sequence[TokenSequence],
@@ -299,16 +309,18 @@ class Engine:
         `with_norms`, this takes a single forward pass. `dithered` explains `dither` and `seed`.
         """
         self.engine.eval()
-        sequences = sequences or ()
+        pieces = self._pieces(sequences or (), is_sum=coefficients is None and not with_norms)
+        sequences = pieces.sequences
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
         shard = self._scatter(sequences, measurements.collate_scoring, columns, may_share=not with_norms)
         is_old = self.spec.algorithm.old_logprobs == "learner"  # those must be rounded as in the updates
         fused = self._fused() if is_old and not (with_norms or dither) else nullcontext()
         kind = self.spec.allocation.grad_norm.parameters if with_norms else None
         with dithered(self.policy, dither, seed, self.gang.device), fused:
-            return measurements.measure_scores(
+            scores, sums = measurements.measure_scores(
                 self.policy, self.gang, shard, sequences, parameters=kind, gathered=self.gathered
             )
+        return pieces.joined_scores(scores), sums
 
     def prompt_features(self, prompts: Sequence[ModelInput] | None) -> np.ndarray | None:
         """Features of each prompt from the final hidden states (the head's inputs), float32 [m, D] with D at most 256.
@@ -324,8 +336,10 @@ class Engine:
     def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
         """Sketches [B, K] of the sequences' score gradients, from a forward pass alone. None except on the leader."""
         self.engine.eval()
-        shard = self._scatter(sequences or (), collate_sequences)
-        return measurements.measure_sketches(self.policy, self.gang, shard, self.head_sketch())
+        pieces = self._pieces(sequences or (), is_sum=True)
+        shard = self._scatter(pieces.sequences, collate_sequences)
+        sketches = measurements.measure_sketches(self.policy, self.gang, shard, self.head_sketch())
+        return None if sketches is None else np.asarray(pieces.summed(sketches))
 
     def survey(self) -> list[RankFacts]:
         """What each rank runs on, see `hardware`."""
