@@ -91,7 +91,7 @@ test-slow: $(READY) $(MLFLOW) $(OPENENV) ## real architectures, studies, and the
 	$(BIN)/python -m pytest $(TIDY) -m slow $(REAL_SHAPES)
 
 test-agents: $(READY) $(FRAMEWORKS) ## real frameworks for agents play and train
-	GVM_TEST_FRAMEWORKS=$(CURDIR)/$(FRAMEWORKS) $(BIN)/python -m pytest tests/agents
+	GVM_TEST_FRAMEWORKS=$(CURDIR)/$(FRAMEWORKS) $(BIN)/python -m pytest -m "$(APART)" tests/agents
 
 test-rehearsal: $(READY) ## the jobs that gvm init writes for GPUs: a small model trains in bfloat16, is interrupted, resumes and is exported
 	$(BIN)/python -m pytest $(TIDY) -m slow $(REHEARSALS)

@@ -1,4 +1,4 @@
-"""Every test belongs to exactly one of the four tiers that CI runs, unless it is slow or needs a GPU."""
+"""Every test belongs to exactly one of the four tiers that CI runs, unless it is slow, or needs a GPU or frameworks."""
 
 import re
 import shlex
@@ -43,7 +43,7 @@ def selection(target: str) -> tuple[str, list[Path]]:
 
 
 def test_every_file_of_tests_is_run_by_exactly_one_command() -> None:
-    folders = [folder for target in TARGETS for folder in selection(target)[1]]
+    folders = [folder for target in (*TARGETS, "test-agents") for folder in selection(target)[1]]
     files = list((ROOT / "tests").rglob("test_*.py"))
     assert Path(__file__) in files
     assert [file for file in files if sum(map(file.is_relative_to, folders)) != 1] == []
@@ -85,6 +85,6 @@ def test_github_runs_each_tier_through_the_same_script() -> None:
 def test_nothing_is_released_without_the_slow_tier_and_the_rehearsals() -> None:
     release = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
     (slow,) = yaml.safe_load((ROOT / release["slow"]["uses"]).read_text())["jobs"].values()
-    assert slow["strategy"]["matrix"] == {"target": ["test-slow", "test-rehearsal"]}
+    assert slow["strategy"]["matrix"] == {"target": ["test-slow", "test-agents", "test-rehearsal"]}
     assert "slow" in release["images"]["needs"]
     assert all("images" in release[name]["needs"] for name in release.keys() - {"check", "slow", "images"})

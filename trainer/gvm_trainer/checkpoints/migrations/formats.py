@@ -6,7 +6,7 @@ ones in this folder. A file that states none has format 0. Each format lacks wha
 
     format  release  added
     14      0.15.0   the task of the sampled iterations, how the reward is called, the tokens that constraints allowed,
-                     and no former best iteration
+                     the columns of an environment's settings, episodes' conversations, and no former best iteration
     13      0.14.0   open iterations as `sampled` and `planned`, whose prompts are named by ID
     12      0.13.0   `pins` in place of `conventions`, the questions kept for evaluation, graded rewards, open plans
     11      0.12.0   the levels and the ranges of rewards by source, and the group size so far
