@@ -79,6 +79,7 @@ def _adapter_options(folder: Path, base: Base, name: str, served_names: list[str
     yield ["vllm", "serve", base.path if base.is_on_hub else Path(base.path).name]
     if base.revision:
         yield ["--revision", base.revision, "--tokenizer-revision", "main"]
+    yield ["--served-model-name", f"base-of-{served_names[0]}"]  # vLLM refuses a base with an adapter's name
     yield ["--tokenizer", name]
     rank = read_adapter_config(str(folder))["r"]
     room = next((served for served in SERVED_RANKS if served >= rank), rank)

@@ -61,7 +61,7 @@ def test_an_adapter_is_served_on_its_base_with_its_own_tokenizer_and_no_director
     )
     assert (options["--lora-modules"], options["--enable-lora"]) == (["policy=my model"], ["--max-lora-rank", "32"])
     options, _ = options_of(tmp_path, "qwen2_5", base=Base(path="/home/me/base", revision=None, is_on_hub=False))
-    assert options["vllm"] == ["serve", "base"]
+    assert (options["vllm"], options["--served-model-name"]) == (["serve", "base"], ["base-of-policy"])
 
 
 TOOLS = [{"type": "function", "function": {"name": "f", "parameters": {"type": "object", "properties": {}}}}]
