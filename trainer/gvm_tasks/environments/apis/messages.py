@@ -145,7 +145,7 @@ def _stop_reason(turn: Turn) -> str:
 
 def _events(message: _Json) -> Iterator[_Json]:
     nothing_written = message["usage"] | {"output_tokens": 0}
-    begun = message | {"content": [], "stop_reason": None, "stop_sequence": None, "usage": nothing_written}
+    begun: _Json = message | {"content": [], "stop_reason": None, "stop_sequence": None, "usage": nothing_written}
     yield {"type": "message_start", "message": begun}
     for index, block in enumerate(message["content"]):
         empty, deltas = _in_deltas(block)

@@ -160,7 +160,8 @@ def _events(begun: _Json, ended: _Json) -> Iterator[_Json]:
     yield {"type": "response.created", "response": begun}
     yield {"type": "response.in_progress", "response": begun}
     for index, item in enumerate(ended["output"]):
-        empty = item | ({"arguments": ""} if item["type"] == "function_call" else {"content": []})
+        nothing: _Json = {"arguments": ""} if item["type"] == "function_call" else {"content": []}
+        empty = item | nothing
         yield {"type": "response.output_item.added", "output_index": index, "item": empty}
         for event in _item_events(item):
             yield event | {"output_index": index, "item_id": item["id"]}
