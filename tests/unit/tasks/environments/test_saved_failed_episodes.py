@@ -29,5 +29,5 @@ def test_failed_episodes_are_recognised_by_their_field_and_as_earlier_releases_s
 
     for rollout in saved["groups"][0]["rollouts"]:
         del rollout["episode"]["has_failed"]
-    (saved,) = upgraded_loop_state({"ahead": saved})["sampled"]
+    (saved,) = upgraded_loop_state({"ahead": saved, "metricsLine": {}})["sampled"]
     assert [rollout.has_failed_episode for rollout in adapter.validate_python(saved).rollouts] == [True, False, False]

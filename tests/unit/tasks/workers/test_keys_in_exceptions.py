@@ -60,8 +60,8 @@ def test_a_tool_may_return_a_text_like_a_key_but_not_raise_it(tmp_path, monkeypa
     monkeypatch.syspath_prepend(tmp_path)
     hosted = Hosted(EnvironmentSpec(tools=("searching_tool:search",)))
     hosted.reset(None, {}, seed=0)
-    assert KEY in hosted.call("search", {"fails": False})[0]
-    assert KEY not in str(hosted.call("search", {"fails": True}))
+    assert KEY in hosted.call("search", {"fails": False}, wants_list=False)[0]
+    assert KEY not in str(hosted.call("search", {"fails": True}, wants_list=False))
 
 
 def test_the_end_of_a_learner_shows_no_key(tmp_path, monkeypatch, capsys):
