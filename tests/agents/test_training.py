@@ -34,7 +34,10 @@ def write_policy(folder):
 
 def test_the_episodes_of_every_framework_are_judged_and_trained_on(tmp_path):
     write_policy(tmp_path / "policy")
-    rows = [{"id": case, "case": case, "prompt": f"6 times {number}?"} for number, case in enumerate(SCRIPTS)]
+    rows = [
+        {"id": case, "case": case, "prompt": f"6 times {number}?", "answer": 6 * number}
+        for number, case in enumerate(SCRIPTS)
+    ]
     (tmp_path / "train.jsonl").write_text("".join(f"{json.dumps(row)}\n" for row in rows))
     spec = {
         "model": {"path": str(tmp_path / "policy"), "dtype": "float32"},
@@ -63,6 +66,6 @@ def test_the_episodes_of_every_framework_are_judged_and_trained_on(tmp_path):
     for framework in ("openai_agents", "langchain", "pydantic_ai", "smolagents", "litellm", "anthropic"):
         assert any(case.startswith(framework) for case in with_gradient)
 
-    assert abs(metrics(run)[-1]["approx_kl"]) < 1e-4, "learner and server agree on every token's probability"
+    assert metrics(run)[-1]["parity_mean_abs"] < 1e-4, "learner and server agree on the tokens' probabilities"
     before, after = (load_file(each / "model.safetensors") for each in (tmp_path / "policy", run / "checkpoints/final"))
     assert max(np.abs(before[name] - after[name]).max() for name in before) > 1e-4

@@ -21,6 +21,10 @@ def ask_claude(client, model="gpt"):
     return client.messages.create(model=model, messages=GO, max_tokens=99).content[0].text
 
 
+def embed(client, model):
+    return client.embeddings.create(model=model, input="Go.")
+
+
 def ask_async():
     reply = asyncio.run(ASYNC_AT_IMPORT.responses.create(model="gpt", input="Go."))
     return reply.output_text

@@ -172,6 +172,8 @@ def _use(spec: JobSpec, program: str, serving: ServeCommand | None) -> list[str]
     if spec.environment is None or serving is None:
         return ["## Use", _code_block(program, "python")] if program else []
     client = f"Then run it with {_environment(spec.environment)}, at `http://HOST:8000/v1`."
+    if others := [f"`{name}`" for name, role in spec.environment.models.items() if role == "external"]:
+        client += f" Give the client for {', '.join(others)} the URL of its own service."
     limit = f"In training, a tool's result was cut after {spec.environment.max_tool_result_tokens:,} tokens."
     return ["## Use", "Serve it with vLLM:", _code_block(serving.text, "sh"), " ".join([client, *serving.notes, limit])]
 

@@ -21,6 +21,8 @@ _TOTALS = ("score", "reward")
 _NOT_A_NUMBER = re.compile(
     r"(?:invalid literal for int\(\) with base \d+|could not convert string to float): ('.*'|\".*\")"
 )
+_OF_A_PARSED_REPLY = re.compile(r"NoneType|'(int|float|bool)' object|string indices")
+"""A search in a reply can give None, and its JSON can be a number or a text where an object was expected."""
 _MAX_CHARACTERS = 2**20
 
 _MODEL_MISTAKES = {
@@ -47,7 +49,7 @@ class AgentFailure(NamedTuple):
     class_name: str
     kind: FailureKind
     subject: str = ""
-    """The text that was not parsed, or the key that was missing."""
+    """The text that was not parsed, or the key or name that was missing."""
 
 
 class AgentResult(NamedTuple):
@@ -114,12 +116,15 @@ def _kind_of(error: BaseException) -> tuple[FailureKind, str]:
         return "model", ""
     if (text := _unparsed_text(error)) is not None:
         return "unparsed", text
-    if isinstance(error, KeyError):
-        return "missing_key", str(error.args[0]) if error.args else ""
-    if type(error) is NameError or isinstance(error, ImportError):
+    if isinstance(error, KeyError):  # a key that is no text may have been computed from the reply
+        key = error.args[0] if error.args else ""
+        return ("missing_key", key) if isinstance(key, str) else ("other", "")
+    if type(error) is NameError:
+        return "undefined", error.name or ""
+    if isinstance(error, ImportError):
         return "undefined", ""
-    if isinstance(error, AttributeError | TypeError):  # None is what a search in a reply gives if it finds nothing
-        return "other" if "NoneType" in str(error) else "misuse", ""
+    if isinstance(error, AttributeError | TypeError):
+        return "other" if _OF_A_PARSED_REPLY.search(str(error)) else "misuse", ""
     if type(error) in (RuntimeError, NotImplementedError, CallError) or isinstance(error, OSError):
         return "misuse", ""
     return "other", ""

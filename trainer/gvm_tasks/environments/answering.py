@@ -1,6 +1,7 @@
 """Answers the requests of one episode's agent with turns of the policy, whichever interface it uses."""
 
 import asyncio
+import os
 import time
 from typing import Any
 
@@ -9,6 +10,7 @@ from starlette.responses import Response
 
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_tasks.datatypes.constraint import ConstraintError
+from gvm_tasks.environments import routing
 from gvm_tasks.environments.apis import chat_completions, messages, responses
 from gvm_tasks.environments.apis.chat_request import ChatRequest
 from gvm_tasks.environments.apis.history import History
@@ -64,19 +66,19 @@ class _Answerer:
 
     def __init__(self, spec: EnvironmentSpec, recorder: Recorder) -> None:
         self._recorder = recorder
-        self._names = ModelNames(spec.models)
+        self._names = ModelNames(spec.models, has_own_service=routing.has_own_service(os.environ))
         self._overtime = Overtime(spec.step_timeout_seconds)
         self._history = History(has_developer_role=recorder.chat.has_developer_role)
 
     async def reply_to(self, pending: PendingRequest) -> Response | Refusal:
         recorder = self._recorder
         model = str(pending.body.get("model") or "")
+        is_trained = self._names.is_trained(model, is_from_default_client=pending.is_from_default_client)
         api = _APIS.get(pending.path)
         if api is None:
             served = ", ".join(f"/v1/{path}" for path in _APIS)
-            fix = f"use one of {served}, or set environment.models: {{{model!r}: external}}"
+            fix = f"use one of {served}, or name the model in the request, and as external in environment.models"
             return Refusal(f"/v1/{pending.path} is not served for {model!r}; {fix}", status=404)
-        is_trained = self._names.is_trained(model)
         try:
             request = api.read(pending.body)
             conversation = self._history.read(request.messages)

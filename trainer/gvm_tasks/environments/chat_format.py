@@ -303,7 +303,8 @@ def _compile_response_template(template: dict[str, Any] | None) -> Any:
 
 def _validate_turn(parsed: Any, ending: str) -> Message:
     """A parsed turn in the shape that the rest relies on. Raises an error if it is not JSON or a call has no name."""
-    message = {"role": "assistant", **parsed, "content": str(parsed.get("content") or "").removesuffix(ending)}
+    message = {"role": "assistant", **parsed, "content": str(parsed.get("content") or "")}
+    message |= {key: text.removesuffix(ending) for key, text in message.items() if isinstance(text, str)}
     functions = [call["function"] for call in message.pop("tool_calls", None) or ()]
     if not all(isinstance(function["name"], str) for function in functions):
         raise TypeError("a tool's name is text")

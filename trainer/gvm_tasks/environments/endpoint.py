@@ -27,6 +27,7 @@ from starlette.routing import Route
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_tasks.environments import external
 from gvm_tasks.environments.refusal import Refusal
+from gvm_tasks.environments.routing import GIVEN
 
 POLICY = "policy"
 """The policy's name, unless the agent has another one for it."""
@@ -47,6 +48,8 @@ class PendingRequest(NamedTuple):
     path: str
     """What follows `/v1/`."""
     body: dict[str, Any]
+    is_from_default_client: bool
+    """Whether it came to the URL in the variables, and not to the one that the agent was given."""
     reply: asyncio.Future[Response]
 
 
@@ -113,7 +116,8 @@ class Endpoint:
         return response
 
     async def _route(self, request: Request, raw: bytes, episode: _Episode | None) -> Response:
-        path = _VERSIONS.sub("", request.path_params["path"])
+        whole_path = request.path_params["path"]
+        path = _VERSIONS.sub("", whole_path.removeprefix(GIVEN))
         if path == "models":
             return self._list_models()
         body = _as_object(raw)
@@ -127,7 +131,9 @@ class Endpoint:
             fix = f"ask the policy only while run() runs, or set environment.models: {{{model!r}: external}}"
             return Refusal(f"the request for {model!r} comes from no episode; {fix}").response()
         is_retry = request.headers.get("x-stainless-retry-count", "0") != "0"
-        return await _reply_of(episode, path, body, name=hash(raw), is_retry=is_retry)
+        reply = asyncio.get_running_loop().create_future()
+        pending = PendingRequest(path, body, not whole_path.startswith(GIVEN), reply)
+        return await _reply_of(episode, pending, name=hash(raw), is_retry=is_retry)
 
     def _list_models(self) -> Response:
         names = dict.fromkeys([POLICY, *self._models])
@@ -135,15 +141,15 @@ class Endpoint:
         return JSONResponse({"object": "list", "data": models})
 
 
-async def _reply_of(episode: _Episode, path: str, body: dict[str, Any], *, name: int, is_retry: bool) -> Response:
+async def _reply_of(episode: _Episode, pending: PendingRequest, *, name: int, is_retry: bool) -> Response:
     """A client that gave up waiting for a long turn gets that turn, so that none is trained on that nobody saw."""
     if not (is_retry and name in episode.replies):
         if episode.requests.full():
             return Refusal(
                 f"{_MAX_PENDING} requests of this episode are waiting", "rate_limit_exceeded", 429
             ).response()
-        episode.replies[name] = asyncio.get_running_loop().create_future()
-        episode.requests.put_nowait(PendingRequest(path, body, episode.replies[name]))
+        episode.replies[name] = pending.reply
+        episode.requests.put_nowait(pending)
     return await asyncio.shield(episode.replies[name])
 
 

@@ -12,15 +12,18 @@ class ModelNames:
     """The models that one episode has asked for.
 
     An agent may call the policy by any one name. With a second name, either could be a judge or a simulated user, whose
-    turns must not be trained on. Only the job can tell.
+    turns must not be trained on. Only the job can tell. The same holds for one name that comes both from a client with
+    the given `base_url` and from a default client, if the user has exported a service for the latter.
     """
 
-    def __init__(self, roles: Mapping[str, ModelRole]) -> None:
+    def __init__(self, roles: Mapping[str, ModelRole], *, has_own_service: bool = False) -> None:
         self._roles = roles
+        self._has_own_service = has_own_service
+        self._kinds_of_clients: set[bool] = set()
         self._names_of_policy = [name for name, role in roles.items() if role == "policy"]
         self._unlisted: str | None = None
 
-    def is_trained(self, name: str | None) -> bool:
+    def is_trained(self, name: str | None, *, is_from_default_client: bool = True) -> bool:
         """Whether the turns for a request with this `model` carry a loss.
 
         Raises:
@@ -34,6 +37,14 @@ class ModelNames:
         if self._unlisted not in (None, name):
             raise _second_model(str(self._unlisted), name)
         self._unlisted = name
+        self._kinds_of_clients.add(is_from_default_client)
+        if self._has_own_service and len(self._kinds_of_clients) > 1 and name != POLICY:
+            raise InvalidInputError(
+                "spec.environment.models",
+                f"an episode asked for {line(name)!r} both at the base_url that it was given and through a default "
+                "client, which may be meant for the service that you have exported",
+                "give that name the role policy if both are the policy, or pass the service's URL to the other client",
+            )
         return True
 
 

@@ -20,6 +20,8 @@ from gvm_api.spec.environment import EnvironmentSpec
 
 NO_KEY = "unused"
 """Clients refuse to work without a key, although the endpoint needs none: its URLs are secret."""
+GIVEN = "given/"
+"""Marks the `base_url` that an agent gets as an argument, as opposed to the URL in the variables."""
 
 
 class Provider(NamedTuple):
@@ -45,6 +47,12 @@ ANTHROPIC = Provider(
     version="",
     key_variable="ANTHROPIC_API_KEY",
 )
+
+
+def has_own_service(variables: Mapping[str, str]) -> bool:
+    """Whether default clients would reach a service with these variables."""
+    names = [name for provider in (OPENAI, ANTHROPIC) for name in (provider.key_variable, *provider.url_variables)]
+    return any(variables.get(name) for name in names)
 
 
 def with_endpoint(variables: Mapping[str, str], shared_url: str) -> dict[str, str]:
@@ -75,7 +83,7 @@ def enter_episode(url: str, address: str) -> dict[str, Any]:
     os.environ.update(_url_variables(url))
     endpoint = urlsplit(url)
     _connect_from(address, to=(endpoint.hostname, endpoint.port))
-    return {"base_url": url + OPENAI.version, "api_key": NO_KEY, "http_client": None}
+    return {"base_url": f"{url}/{GIVEN}v1", "api_key": NO_KEY, "http_client": None}
 
 
 def _url_variables(url: str) -> dict[str, str]:

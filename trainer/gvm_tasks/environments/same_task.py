@@ -99,7 +99,8 @@ class SameTaskCheck:
             f"spec.environment.{field}",
             f"{name} goes from task to task with {' or '.join(advanced[:_MOST_NAMED])}, but each episode begins in a "
             f"new process, so all would get the same one ({word[:40]!r} in {place})",
-            "take the task from the row, or draw it, as with random.choice",
+            "take the task from the row, or draw it, as with random.choice; if that state belongs to one episode, "
+            "create it in reset or run",
         )
 
 

@@ -132,9 +132,17 @@ def test_a_simulated_user_reaches_the_policy_without_a_loss(player):
     assert (rollout.reward, player.tokenizer.decode(rollout.token_ids[rollout.loss_mask])) == (123, "2<|im_end|>")
 
 
-def test_a_second_model_refuses_the_run_even_if_the_agent_goes_on(player):
-    with pytest.raises(InvalidInputError, match=r"spec\.environment\.models: .*'gpt'.*'judge'.*external"):
-        player.play("ask(AT_IMPORT) + quietly(ask, AT_IMPORT, 'judge')", ["8", "1"])
+@pytest.mark.parametrize(
+    ("second", "named"),
+    [
+        ("ask, AT_IMPORT, 'judge'", "'gpt'.*'judge'.*external"),
+        ("embed, AT_IMPORT, 'small'", "'gpt'.*'small'.*external"),
+        ("ask, AT_IMPORT.with_options(base_url=base_url)", "'gpt'.*base_url.*role policy"),
+    ],
+)
+def test_a_second_model_refuses_the_run_even_if_the_agent_goes_on(player, second, named):
+    with pytest.raises(InvalidInputError, match=rf"spec\.environment\.models: .*{named}"):
+        player.play(f"ask(AT_IMPORT) + quietly({second})", ["8", "1"])
     assert player.server.seen == []
 
 

@@ -58,6 +58,12 @@ def raised_by(code, reply):
         ("int(reply)", "", "", "policy"),
         ("int('3.5')", "3.5", "", "open"),  # the row's answer, which the agent may as well have read
         ("int('n/a')", "7", "", "agent"),
+        ("int(''.join(filter(str.isdigit, reply)))", "No idea", "", "open"),
+        ("int(reply.replace(',', ''))", "1,000 apples", "", "open"),
+        ("{0: 1, 1: 0}[int(reply) - 1]", "5", "", "open"),
+        ("json.loads(reply)['answer']", "7", "", "open"),
+        ("json.loads(reply).get('answer')", "[1]", "", "open"),
+        ("eval(reply, {})", "seven", "", "open"),
         ("json.loads(reply)['answer']", '{"result": 7}', "", "open"),
         ("Answer.model_validate_json(reply)", '{"result": 7}', "", "policy"),
         ("Answer.model_validate_json(reply)", '{"number":"x"}', "", "policy"),
@@ -77,6 +83,7 @@ def raised_by(code, reply):
 def test_who_is_blamed_for_an_exception(code, reply, mistake, blame):
     prompt = SimpleNamespace(row={"answer": "3.5"})
     recorder = SimpleNamespace(prompt=prompt, num_turns=1, has_hit_limit=False, last_mistake=mistake, last_text=reply)
+    recorder.messages = [{"role": "assistant", "content": reply}]
     assert blame_for(failure_of(raised_by(code, reply)), recorder) == blame
 
 
