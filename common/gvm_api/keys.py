@@ -14,13 +14,17 @@ HIDDEN = "(hidden)"
 SHORTEST_KEY = 8
 """Characters. A shorter value, such as "true", is not searched for, because it occurs in ordinary text."""
 
+_OF_SERVICE = (
+    r"(sk-[\w-]{0,20}[A-Za-z0-9]{20}|sk-(proj|ant)-[\w-]{20}|(hf|gh[opsu]|gsk)_[A-Za-z0-9]{30}|github_pat_\w{20}"
+    r"|wandb_v1_\w{20}|(AKIA|ASIA)[A-Z0-9]{16}|AIza[\w-]{35}|xox[abp]-[\w-]{10}|eyJ[\w-]{10,}\.eyJ[\w-]+\.)[\w-]*"
+)
 _KNOWN = re.compile(
     r"(?P<start>://[^/\s:@]*:)(?P<password>[^/\s]+)(?=@)"
-    r"|\b(sk-[\w-]{0,20}[A-Za-z0-9]{20}|sk-(proj|ant)-[\w-]{20}|(hf|gh[opsu]|gsk)_[A-Za-z0-9]{30}|github_pat_\w{20}"
-    r"|wandb_v1_\w{20}|(AKIA|ASIA)[A-Z0-9]{16}|AIza[\w-]{35}|xox[abp]-[\w-]{10}|eyJ[\w-]{10,}\.eyJ[\w-]+\.)[\w-]*"
+    rf"|\b{_OF_SERVICE}"
     r"|-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]+-----END [A-Z ]*PRIVATE KEY-----"
 )
 """The password of a URL, the keys of well-known services, and private keys."""
+_JOINED = re.compile(rf"(?<=_){_OF_SERVICE}")
 _NAME = re.compile(
     r"(key(_id)?|keys|tokens?|secrets?|passw(or)?ds?|passphrase|(^|_)pass|_pwd|_pat|credentials?|auth|authorization|cookie"
     r"|connection_string)(_?[0-9]+$|$|_(?!(.*_)?(ids?|file|path|dir|name|ref|url|env|var|header)$))"
@@ -49,6 +53,11 @@ def known_keys(text: str) -> tuple[str, ...]:
 def without_known_keys(text: str, mask: str = HIDDEN) -> str:
     """The text with `mask` for each of its `known_keys`."""
     return _KNOWN.sub(lambda match: (match["start"] or "") + mask, text)
+
+
+def without_joined_keys(text: str, mask: str) -> str:
+    """The text with `mask` for each key of a well-known service that ends a longer word, as in KEY_sk-…."""
+    return _JOINED.sub(mask, text)
 
 
 def is_key_name(name: str) -> bool:

@@ -11,7 +11,7 @@ import psutil
 from gvm_api import env
 from gvm_api.job_file.changes import settings
 from gvm_api.job_file.copies import is_argument, texts_in
-from gvm_api.keys import SHORTEST_KEY, is_key_name, known_keys, without_keys, without_known_keys
+from gvm_api.keys import SHORTEST_KEY, is_key_name, known_keys, without_joined_keys, without_keys, without_known_keys
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
 from gvm_api.spec.mirror import SECRETS, is_credential
@@ -104,5 +104,6 @@ def safe_to_record(text: str, hidden: Iterable[str] | None = None) -> str:
 
 def known_keys_masked(text: str) -> str:
     """An exception's text with *** for each key of a well-known form."""
-    pieces = _ESCAPE.split(without_known_keys(text, MASK))
+    masked = without_joined_keys(without_known_keys(text, MASK), MASK)
+    pieces = _ESCAPE.split(masked)
     return "".join(without_known_keys(piece, MASK) for piece in pieces)

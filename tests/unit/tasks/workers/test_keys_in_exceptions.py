@@ -22,6 +22,8 @@ FAILURE = f"400 for url: https://judge/score?key={KEY}"
         (FAILURE, "400 for url: https://judge/score?key=***"),
         (f"redirected to /login?next=%3Fkey%3D{KEY}", "redirected to /login?next=%3Fkey%3D***"),
         (repr(f"user\n{KEY}"), r"'user\n***'"),
+        (f"unknown KEY_sk-{'Ab3d' * 8}", "unknown KEY_***"),
+        (f"no file my_hf_{'Ab3d' * 8}.txt", "no file my_***.txt"),
         ("no reply from postgres://me:made-up@db/scores", "no reply from postgres://***@db/scores"),
         ("refused Bearer Made-up-0123", "refused Bearer ***"),
         ("-----BEGIN PRIVATE KEY-----\nMadeUp\n-----END PRIVATE KEY-----", "***"),
@@ -32,7 +34,12 @@ def test_an_exception_shows_no_key(message, shown):
 
 
 @pytest.mark.parametrize(
-    "message", ["no answer_key=something in sk-learn", "404 for https://judge/score?rubric=strict"]
+    "message",
+    [
+        "no answer_key=something in sk-learn",
+        "no my_sk-learn or task-0123456789abcdef0123456789",
+        "404 for https://judge/score?rubric=strict",
+    ],
 )
 def test_an_ordinary_exception_stays_whole(message):
     assert raised(ValueError(message)) == f"raised ValueError: {message}"
