@@ -25,6 +25,15 @@ _REMARK = re.compile(r"(?:is|was|seems|must|should|would|as|because|since|which)
 _TOKEN = re.compile(r"[\d.]*\d|\\?[^\W\d]+|[^\s.,{}]")
 _LETTER = re.compile(r"(?:\\text\{|[( ])*([A-Ja-j])[).} ]*")
 _SMALL_LABEL = re.compile(r"(?P<before>(?:\\text\{|[( ])*)(?P<letter>[a-j])(?P<after>[).} ]*|[).:] +[^-+*/^= ].*)")
+_VARIABLE = re.compile(
+    r"""
+    (?<![^\W\d])(?<!\\)
+    (?: (?:(?<=[\d$+*/^=<>])|(?<=[-−+*/^=<>×]\ )|(?<=\\\())[a-j] | [a-j](?=[$+*/^=<>²³]|\ [-−+*/^=<>×]\ |-\w\b) )
+    (?![^\W\d_²³])
+    """,
+    re.VERBOSE,
+)
+"""A letter in a formula, which the article in "a box" is not."""
 _ANNOUNCEMENT = re.compile(r"(?is).*(?:answer|boxed|####)")
 _SEQUEL = re.compile(r"(?:[\s$}).:,;]|\\[)\]])*(?:(?i:or|and|maybe|perhaps) )*(?P<text>(?:[A-J]\. )?.*?)(?:\. |$)")
 
@@ -55,10 +64,12 @@ class RightChoice(NamedTuple):
             is_named = any(map(gives, {self.answer, self.value, *letters, f"{self.letter}. {self.value}"}))
         return is_named and not any(self._names_other(reading, is_spelt, is_equal) for reading in readings)
 
-    def has_label(self, reading: str) -> bool:
-        """Whether a reading has this choice's letter, alone or with a value."""
-        letter, _ = letter_and_value(_with_label(reading))
-        return letter.upper() == self.letter.upper()
+    def after_label(self, reading: str) -> str | None:
+        """What follows this choice's letter in a reading, which may be nothing. None without that letter."""
+        letter, value = letter_and_value(_with_label(reading))
+        if letter.upper() != self.letter.upper():
+            return None
+        return "" if value == letter else value
 
     def is_followed_by_other(self, reply: str, readings: Sequence[str], is_spelt: Comparison) -> bool:
         """Whether the sentence after the answer is nothing but another choice, as in "The answer is B. 9"."""
@@ -73,9 +84,12 @@ class RightChoice(NamedTuple):
         return False
 
     def _with_capital(self, reading: str, is_equal: Comparison) -> str:
-        """Turns b into B, unless b is the value of a choice."""
+        """Turns b into B, unless b is the value of a choice, or a variable of the question."""
         label = _SMALL_LABEL.fullmatch(reading)
-        if label is None or any(is_equal(value, label["letter"]) for value in (self.value, *self.others.values())):
+        values = (self.value, *self.others.values())
+        if label is None or any(is_equal(value, label["letter"]) for value in values):
+            return reading
+        if reading == label["letter"] and any(reading in _VARIABLE.findall(each) for each in (self.question, *values)):
             return reading
         return label["before"] + label["letter"].upper() + label["after"]
 
@@ -108,7 +122,18 @@ def _sequel(reply: str, reading: str) -> str:
     line, _, later = declared[found.end() :].strip().partition("\n")
     rest = line if "\n" in later or re.search(r"\w", line) else f"{line} {later}"
     sequel = _SEQUEL.match(rest[:_LONGEST_VALUE])
-    return trimmed(sequel["text"]) if sequel else ""
+    if sequel is None or _is_next_item(sequel, reply):
+        return ""
+    return trimmed(sequel["text"])
+
+
+def _is_next_item(sequel: re.Match[str], reply: str) -> bool:
+    """Whether the sequel is the number of a list's item: it has a text, and opens a line or continues the count."""
+    number, item = sequel["text"], sequel.string[sequel.start("text") :]
+    if not re.match(r"\d{1,3}\. +\S", item):
+        return False
+    opens_line = any(line.lstrip().startswith(item) for line in reply.split("\n"))
+    return opens_line or re.search(rf"(?m)(?:^|\. ) *{int(number) - 1}\. ", reply) is not None
 
 
 def letter_and_value(answer: str) -> tuple[str, str]:

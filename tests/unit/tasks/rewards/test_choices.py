@@ -215,3 +215,81 @@ def test_a_response_that_names_two_choices_is_wrong(ending, is_right):
 def test_a_small_letter_names_its_choice_unless_it_is_a_value(question, answer, accepted, rejected):
     assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted
     assert [each for each in (*accepted, *rejected) if ExactReward(offers=[question])(each, answer)] == accepted
+
+
+@pytest.mark.parametrize(
+    ("stem", "value", "accepted", "rejected"),
+    [
+        ("A car goes 60 km in one hour. What is its speed?", "60 km/h", ["60", "60 km/h"], []),
+        ("What is the speed of a car that goes 60 km in one hour?", "60 km/h", ["60"], []),
+        ("Find the other base angle, if one has 50 degrees.", r"$50^\circ$", ["50"], []),
+        ("Heads has probability 0.5. What is that of tails?", "1/2", ["0.5", "0.50"], []),
+        (r"Heads has probability $\frac{1}{2}$. Find that of tails.", "0.5", ["1/2"], []),
+        (r"A square has side $2\sqrt{2}$. What is the side of a congruent one?", r"\sqrt{8}", [r"2\sqrt{2}"], []),
+        ("If g(x) = 1 + x^2, what is g(-x)?", "x^2 + 1", ["1+x^2"], []),
+        ("If f(x) = 1/x, what is the inverse of f?", "x^{-1}", ["1/x"], []),
+        # In these, the premise is what the question asks about.
+        ("Take 0.5. Which fraction is the same?", "1/2", ["1/2"], ["0.5"]),
+        ("Take 6/8. What is it in lowest terms?", "3/4", ["3/4"], ["6/8"]),
+        ("Ann ate 6/8 of a pie. How much did she eat?", "3/4", ["3/4"], ["6/8"]),
+        ("Betrachte 2(x+3). Welcher Term passt?", "2x+6", ["6+2x"], ["2(x+3)"]),
+        ("Let f(x) = x^2-1. Factor f.", "(x-1)(x+1)", ["(x+1)(x-1)"], ["x^2-1"]),
+        ("If y = 2(x+3), what is y?", "2x+6", ["2x+6"], ["2(x+3)"]),
+        ("Let n = 7*6. How large is it?", "42", ["42"], ["7*6"]),
+        ("Given 2x+3=7, which is true?", "2x=4", ["2x=4"], ["2x+3=7"]),
+        ("Which is equivalent to 5?", "5/1", ["5/1"], ["5"]),
+    ],
+)
+def test_a_value_from_a_premise_or_without_its_unit_is_no_copy(stem, value, accepted, rejected):
+    question = f"{stem}\nA. {value}\nB. 99"
+    for answer in ("A", value):
+        assert [each for each in (*accepted, *rejected) if boxed(question, each, answer)] == accepted
+
+
+@pytest.mark.parametrize(
+    ("stem", "value", "accepted", "rejected"),
+    [
+        (r"What is $7 \times 6$?", "42", ["42", "A. 42"], [r"7\times6", r"6\cdot7", r"A. 7\times6"]),
+        ("What is 84 ÷ 2?", "42", ["42"], [r"84\div2", r"84 \div 2"]),
+        (r"What is $84\div2$?", "42", ["42"], ["84 ÷ 2", "84/2"]),
+        (
+            "Which is equivalent to 2(x+3)?",
+            "2x+6",
+            ["A. 2x+6", "A. 6+2x", "(A) is correct"],
+            ["A. 2(x+3)", "(A) 2(3+x)", "2(x+3) (A)"],
+        ),
+    ],
+)
+def test_a_copy_is_one_in_any_typesetting_and_after_the_right_letter(stem, value, accepted, rejected):
+    assert [each for each in (*accepted, *rejected) if boxed(f"{stem}\nA. {value}\nB. 99", each, "A")] == accepted
+
+
+@pytest.mark.parametrize(
+    ("reply", "is_right"),
+    [
+        ("1. A box holds 12.\n2. 36/12 = 3.\n3. The answer is B.\n4. Check: 3*12 = 36.", True),
+        ("3. So \\boxed{B}.\n4. Check: 3*12 = 36.", True),
+        ("The answer is B.\n2. Check it.", True),
+        ("1. The answer is B. 2. Done.", True),
+        ("3. The answer is B.\n4", False),
+        ("3. The answer is B. 4.", False),
+        ("36/12 = 3. The answer is B. 4. Done.", False),
+    ],
+)
+def test_the_next_item_of_a_numbered_list_is_no_second_choice(reply, is_right):
+    assert MathReward(offers=["How many boxes?\nA. 2\nB. 3\nC. 4"])(reply, "B") == is_right
+
+
+@pytest.mark.parametrize(
+    ("question", "is_variable"),
+    [
+        ("Simplify 3a - a.\nA. 2a\nB. 3\nC. 4a", True),
+        ("Let a be the side of a square. What is its perimeter?\nA. 4a\nB. 8", True),
+        ("If a + 1 = 3, what is twice that?\nA. 6\nB. 4", True),
+        ("Let $a$ be even. What is its remainder?\nA. 0\nB. 1", True),
+        ("A man earns $5 a day and buys a $2 pen, a 3-pack. What is left?\nA. 3\nB. a loss", False),
+    ],
+)
+def test_a_variable_of_the_question_names_no_choice(question, is_variable):
+    assert boxed(question, "a", "A") == ExactReward(offers=[question])("a", "A") == (not is_variable)
+    assert boxed(question, "A", "A") == boxed(question, "(a)", "A") == 1

@@ -68,10 +68,10 @@ class MathReward(BuiltInReward):
             return False
         if self.pattern is None and choice.is_followed_by_other(markdown.plain(text), short, _is_same_text):
             return False
-        if any(choice.has_label(tex.normalise(each)) for each in short):
-            return True
         has_value = partial(matches, choice.value)
-        return not any(repeats_question(each, choice.value, choice.question, has_value) for each in short)
+        labelled = [value for each in short if (value := choice.after_label(tex.normalise(each))) is not None]
+        values = filter(has_value, labelled) if labelled else short  # a letter may come with a remark instead
+        return not any(repeats_question(each, choice.value, choice.question, has_value) for each in values)
 
     def _gives(self, text: str, expected: str) -> bool:
         is_equal = self.load()
