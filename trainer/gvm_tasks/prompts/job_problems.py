@@ -25,6 +25,9 @@ from gvm_tasks.prompts.rows import SFT_DATASET, Rows, open_rows, training_by_fie
 from gvm_tasks.prompts.task_settings import setting_columns, without_openings
 from gvm_tasks.prompts.template import find_placeholders, remarks_on_template
 
+_MANY_COPIES = 0.1
+"""If copies of held-out questions are a larger share of a data set, the user is warned."""
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class JobProblems:
@@ -39,6 +42,8 @@ class JobProblems:
     """The job's evaluation sets, with what the data has decided about those that were read."""
     decisions: Sequence[str] = ()
     """The same in words."""
+    copies: Sequence[Problems] = ()
+    """For each of `training` in a new run with a hold-out, the rows that are taken for copies of its questions."""
 
     def facts(self) -> list[str]:
         """How the data is divided between training and evaluation, after all problems have been iterated."""
@@ -46,7 +51,7 @@ class JobProblems:
             *self.decisions,
             *(
                 f"{counted(problems.num_held_out, 'row')} of {problems.rows.source} not trained on, because the "
-                "evaluation has the same questions"
+                "evaluation has the same questions, or ones that look like copies"
                 for problems in self.training
                 if problems.num_held_out
                 > sum(len(each.chosen or ()) for each in self.evaluation.values() if each.rows is problems.rows)
@@ -84,7 +89,8 @@ class JobProblems:
                         is_proved=judges_none,
                     )
                 )
-        warnings += [*self._guessed_markers(), *self._placeholders(), *self._held_out_in_training()]
+        warnings += [*self._guessed_markers(), *self._placeholders()]
+        warnings += [*self._many_copies(), *self._held_out_in_training()]
         return list(dict.fromkeys(warnings))
 
     def _guessed_markers(self) -> Iterator[SpecProblem]:
@@ -92,16 +98,32 @@ class JobProblems:
         if self.spec.dataset.missing_answers is not None or not self.pins.is_new:
             return
         sets = [each for each in (*self.training, *self.evaluation.values()) if not each.keeps_unanswered]
-        for problems in {(id(each.rows), each.data.answer_field): each for each in sets if each.markers}.values():
-            counts, num_rows = problems.count_markers(), len(problems.rows.numbers)
+        guessed = {(id(each.rows), each.data.answer_field): each for each in sets if each.markers}.values()
+        all_counts = [problems.count_markers() for problems in guessed]
+        # The field holds for every data set and ends all guessing, so a word that it lacks is trained on.
+        all_words = json.dumps(sorted(set[str]().union(*all_counts)), ensure_ascii=False)
+        for problems, counts in zip(guessed, all_counts, strict=True):
+            num_rows = len(problems.rows.numbers)
             if is_over_limit(counts.total(), num_rows):
-                words = sorted(counts)
                 yield SpecProblem(
                     "spec.dataset.missingAnswers",
                     f"is unset, and {counts.total():,} of the {num_rows:,} rows of {problems.rows.source} have the "
-                    f"answer {' or '.join(map(repr, words))}, which may mark a missing one; {OVER_THE_LIMIT}",
-                    f"set it to {json.dumps(words, ensure_ascii=False)} to leave these rows out, or to [] to keep them",
+                    f"answer {' or '.join(map(repr, sorted(counts)))}, which may mark a missing one; {OVER_THE_LIMIT}",
+                    f"set it to {all_words} to leave out the job's rows with these answers, or to [] to keep them",
                     is_proved=True,
+                )
+
+    def _many_copies(self) -> Iterator[SpecProblem]:
+        """A copy is a guess, so the user should check it if it costs much of the data."""
+        for copies in self.copies:
+            numbers, num_rows = copies.chosen or (), len(copies.rows.numbers)
+            if len(numbers) > _MANY_COPIES * num_rows:
+                yield SpecProblem(
+                    "spec.evaluation.datasets",
+                    f"besides the held-out rows, {len(numbers):,} of the {num_rows:,} rows of {copies.rows.source} are "
+                    "not trained on, because they look like held-out questions with another instruction, first "
+                    f"{copies.rows.where(numbers[0])}",
+                    "to train on more, set a lower holdOut, or evaluate on a file of your own",
                 )
 
     def _placeholders(self) -> Iterator[SpecProblem]:
@@ -196,12 +218,15 @@ def read_problems(
     held_out = frozenset(problem.task for problems in evaluation.values() if problems.chosen for problem in problems)
     hold_outs = {name: each for name, each in evaluation.items() if each.chosen and pins.is_new}
     own_choice = [each for each in without_openings(hold_outs, ()).values() if each.chosen]
+    copies = []
     for problems in training:
         problems.held_out, problems.left_out = held_out, left_out
         if own_choice:
-            copies = replace(problems, chosen=sorted(copies_in(problems, own_choice)))
-            problems.left_out |= {problem.gist for problem in copies}
-    return JobProblems(spec=spec, pins=pins, training=training, evaluation=evaluation, sets=sets, decisions=decisions)
+            copies.append(replace(problems, chosen=sorted(copies_in(problems, own_choice))))
+            problems.left_out |= {problem.gist for problem in copies[-1]}
+    return JobProblems(
+        spec=spec, pins=pins, training=training, evaluation=evaluation, sets=sets, decisions=decisions, copies=copies
+    )
 
 
 def _judges_calls(problems: Problems, spec: JobSpec, pins: RunPins) -> bool:
@@ -237,8 +262,12 @@ def _decided(
     source = replace(training[at], keeps_unanswered=False)
     can_be_judged = source.data.answer_field or not any(part.needs_answer for part in _parts_for(source, spec))
     if can_be_judged and (num_rows := rows_to_hold_out(spec, at, source)):
-        num_rows = affordable_hold_out(source, min(num_rows, data.limit or num_rows))
-        say(f"the evaluation set {data.name} holds out {counted(num_rows, 'question')} of {source.rows.source}")
+        num_wanted = min(num_rows, data.limit or num_rows)
+        num_rows = affordable_hold_out(source, num_wanted)
+        decision = f"the evaluation set {data.name} holds out {counted(num_rows, 'question')} of {source.rows.source}"
+        if num_rows < num_wanted:
+            decision += f", because {num_wanted} and the rows that look like their copies would be over a third of it"
+        say(decision)
         return data.model_copy(update={"hold_out": num_rows})
     cause = f"{source.rows.source} has {'too few questions' if can_be_judged else 'no answers'} to hold any out"
     if is_default and spec.evaluation.stop is None:

@@ -66,14 +66,20 @@ def _in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def divided(rows):
-    """The questions' numbers in the rows that a default job trains on, and in those that it holds out."""
+def read(rows, hold_out=None):
     Path("train.jsonl").write_text("".join(json.dumps({"prompt": p, "answer": a}) + "\n" for _, p, a in rows))
     fields = {"model": {"path": "policy"}, "dataset": {"path": "train.jsonl"}}
     if rows[0][2] == "":
         fields |= {"reward": {"type": "python", "function": "a:b"}}
         fields["dataset"]["answerField"] = ""
-    problems = read_problems(JobSpec.model_validate(fields))
+    if hold_out:
+        fields["evaluation"] = {"datasets": [{"name": "heldout", "holdOut": hold_out}]}
+    return read_problems(JobSpec.model_validate(fields))
+
+
+def divided(rows, hold_out=None):
+    """The questions' numbers in the rows that a job trains on, and in those that it holds out."""
+    problems = read(rows, hold_out)
     parts = (problems.training[0], problems.evaluation["heldout"])
     return ([rows[each.number - 1][0] for each in part] for part in parts)
 
@@ -110,6 +116,19 @@ def test_data_from_one_template_keeps_its_hold_out_and_nearly_all_other_rows(que
     assert len(trained) >= 0.85 * size
 
 
+@pytest.mark.parametrize(
+    ("question", "forms"),
+    [
+        (yes_or_no, ("Q: A man asks: {}\nA:", "Be brief. A man asks: {} Thanks!")),
+        (bare_sum, ("In at most 50 words, {}", "In at most 200 words, {}")),
+        (bare_sum, ("{} Step by step.", "Step by step. {} Go.")),
+    ],
+)
+def test_an_instruction_may_resemble_a_part_of_a_question(question, forms):
+    trained, held_out = divided(with_copies(question, lambda _, q: [form.format(q) for form in forms], 60))
+    assert not set(trained) & set(held_out)
+
+
 def test_an_instruction_may_round_the_answer():
     forms = {"Round to 2 places.": "{:.2f}", "Give 4 decimals.": "{:.4f}"}
     rows = [(n, f"Divide {n} by 0.7. {end}", form.format(n / 0.7)) for n in range(200) for end, form in forms.items()]
@@ -141,3 +160,73 @@ def test_a_sentence_that_decides_the_answer_does_not_make_its_rows_copies(every)
         rows[at] = (rows[at][0], f"Some of them were lost, and nobody knows how many. {rows[at][1]}", "no solution")
     trained, held_out = divided(rows)
     assert len(trained) + len(held_out) >= 0.97 * len(rows)
+
+
+def largest(rng):
+    numbers = [rng.randint(1, 9) for _ in range(6)]
+    return f"What is the largest number in the list {', '.join(map(str, numbers))}?", max(numbers)
+
+
+def first_word(rng):
+    words = rng.sample(WORDS[:20], 5)
+    return f"Which word comes first in the dictionary: {', '.join(words)}?", min(words)
+
+
+def first_line(rng):
+    words = rng.sample(WORDS[:8], 5)
+    return "\n".join(["Which word comes first in the dictionary?", *words]), min(words)
+
+
+def review(rng, form="The {} was {} and the {} was {}."):
+    verdicts = {"positive": ["great", "lovely", "superb", "perfect"], "negative": ["awful", "poor", "bad", "dreadful"]}
+    verdict, things = rng.choice(list(verdicts)), rng.sample(["food", "room", "staff", "view", "pool", "bed"], 2)
+    words = itertools.chain(*zip(things, rng.sample(verdicts[verdict], 2), strict=True))
+    return f"Is this hotel review positive or negative? {form.format(*words)}", verdict
+
+
+def review_in_sentences(rng):
+    return review(rng, "The {} was {}. Our {} seemed {}.")
+
+
+def walk(rng):
+    steps = [rng.choice([-3, -2, -1, 1, 2, 3]) for _ in range(rng.randint(3, 4))]
+    orders = [f"Take {abs(step)} steps {'forward' if step > 0 else 'backward'}." for step in steps]
+    return f"Do you return to the start? {' '.join(orders)}", "no" if sum(steps) else "yes"
+
+
+def logic(rng):
+    groups = [[(rng.random() < 0.5, rng.random() < 0.5) for _ in range(2)] for _ in range(2)]
+    text = " or ".join(" and ".join(f"{'not ' * negated}{value}" for negated, value in group) for group in groups)
+    return f"Evaluate: {text}", str(any(all(negated != value for negated, value in group) for group in groups))
+
+
+SMALL_VOCABULARIES = [largest, first_word, first_line, review, review_in_sentences, walk, logic]
+
+
+def different(question, size):
+    rng = random.Random(0)
+    answers = dict(question(rng) for _ in range(3 * size))
+    return [(n, text, answers[text]) for n, text in enumerate(list(answers)[:size])]
+
+
+@pytest.mark.parametrize("question", SMALL_VOCABULARIES)
+def test_rows_that_share_a_part_of_their_question_are_no_copies(question):
+    trained, held_out = divided(different(question, 150), hold_out=30)
+    assert (len(trained), len(held_out)) == (120, 30)
+
+
+@pytest.mark.parametrize("question", SMALL_VOCABULARIES)
+def test_copies_are_found_among_rows_that_share_parts_of_their_questions(question):
+    forms = ("Be brief. {}\nUse at most 50 words.", "{}\nUse at most 200 words.")
+    rows = [(n, form.format(text), answer) for n, text, answer in different(question, 75) for form in forms]
+    trained, held_out = divided(rows, hold_out=10)
+    assert trained == [n for n, _, _ in rows if n not in held_out]
+
+
+@pytest.mark.parametrize(("hold_out", "is_told"), [(2, False), (20, True)])
+def test_the_user_is_told_if_copies_take_much_of_the_data(hold_out, is_told):
+    rows = with_copies(story, COPIES["three forms"], 40)
+    problems = read(rows, hold_out)
+    num_copies = len(rows) - hold_out - len(list(problems.training[0]))
+    told = [(each.field, f"{num_copies} of the 120 rows" in each.reason) for each in problems.remarks()]
+    assert told == [("spec.evaluation.datasets", True)] * is_told

@@ -181,3 +181,9 @@ def test_stated_words_hold_for_any_reward_and_empty_answers_are_no_guess():
     )
     assert (len(trained + scored), refusals(warnings)) == (35, [])
     assert not refusals(read(sums(30) + rows_with({"": 5}))[2])
+
+
+def test_the_refusal_lists_the_suspect_words_of_all_data_sets():
+    train, test = sums(200) + rows_with({"impossible": 2}), sums(220)[200:] + rows_with({"proof": 2}, "Other {}.")
+    (refusal,) = refusals(read(train, test)[2])
+    assert '["impossible", "proof"]' in refusal.fix

@@ -1,7 +1,7 @@
 """Decides which of the rows that resemble a held-out question are its copies.
 
 A *core* is a part that a row shares with the question. The row is a copy if it has the question's answer, if the rest
-of the question may be instructions, and if the other rows with that core have this answer too.
+of both may be instructions, and if the other rows with that core have this answer too.
 """
 
 import functools
@@ -12,12 +12,10 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from gvm_tasks.prompts.copies.cuts import Cuts, Stretch, Wording
 from gvm_tasks.prompts.copies.phrases import MOST_ROWS, Numbers, phrases_in
 from gvm_tasks.prompts.copies.rows import IndexedRows, clauses_of
 from gvm_tasks.prompts.problems import Problem
-
-type Stretch = tuple[int, int]
-"""The first token of a part of a question, and the token after its last."""
 
 MOST_COPIES = 0.05
 """A text in a larger share of the rows is no single question, unless the file is small."""
@@ -34,6 +32,8 @@ _RECURRING = 3
 """A text in so many other rows may be an instruction."""
 _OWN_PHRASES = 6
 """A stretch with so many rare triples is no template with one slot."""
+_UNLIKELY = 1e-4
+"""Below this probability, it is no chance that rows have the same answer."""
 _SHORT_INSTRUCTION = 8  # tokens
 _MOST_MISSES = 10
 """Rows are compared from the most similar on, until so many in a row are no copies."""
@@ -46,9 +46,8 @@ class Question:
     """A held-out question, and the rows that resemble it."""
 
     def __init__(self, problem: Problem, rows: IndexedRows) -> None:
-        self._rows, self._clauses = rows, clauses_of(problem)
-        self._tokens = list(itertools.chain(*self._clauses))
-        self._bounds = list(itertools.accumulate(map(len, self._clauses), initial=0))
+        self._rows, self._wording = rows, Wording(clauses_of(problem))
+        self._tokens, self._bounds = self._wording.tokens, self._wording.bounds
         self._phrases = phrases_in([self._tokens])
         self._counts = rows.index.counts(self._phrases.hashes)
         self._rows_with = rows.index.rows_with(self._phrases.hashes)
@@ -69,36 +68,41 @@ class Question:
         """The numbers of the rows that have this question and its answer."""
         num_misses = 0
         for row in self._similar[self._agrees[self._similar]]:
-            if any(self._is_substantial(core) and self._decides_answer(core) for core in self._cores(row)):
+            if self._is_copy(self._rows.wording(row)):
                 num_misses = 0
                 yield self._rows.numbers[row]
             elif (num_misses := num_misses + 1) == _MOST_MISSES:
                 return
 
-    def _cores(self, row: int) -> Iterator[list[Stretch]]:
+    def _is_copy(self, row: Wording) -> bool:
+        return any(
+            self._is_substantial(core) and self._stands_apart(core, row) and self._decides_answer(core)
+            for core in self._cores(row)
+        )
+
+    def _cores(self, row: Wording) -> Iterator[list[Stretch]]:
         """The parts that a row shares with the question, and that may be the question without its instructions."""
-        stretches = self._shared_stretches(self._rows.tokens(row))
+        stretches = self._shared_stretches(row)
         whole = [inner for stretch in stretches if (inner := self._whole_clauses(stretch))]
         yield from ([each] for each in whole)
         if len(whole) == 2 and whole[0][1] <= whole[1][0]:  # an instruction may stand in the middle
             yield whole
-        yield from ([each] for each in stretches if each not in whole and self._may_end_inside_clause(each))
+        yield from ([each] for each in stretches if each not in whole)
 
-    def _shared_stretches(self, tokens: Sequence[str]) -> list[Stretch]:
-        """The longest parts of the question that these tokens have too: three tokens or more, or a whole clause."""
+    def _shared_stretches(self, row: Wording) -> list[Stretch]:
+        """The longest parts of the question that a row has too: three tokens or more, or a whole clause."""
         places = defaultdict(list)
-        for place, triple in enumerate(_triples(tokens)):
+        for place, triple in enumerate(_triples(row.tokens)):
             places[triple].append(place)
         ends: dict[int, int] = {}
-        starts: dict[int, int] = {}  # by the place in `tokens` of the last triple that has matched
+        starts: dict[int, int] = {}  # by the place in the row of the last triple that has matched
         for at, triple in enumerate(_triples(self._tokens)):
             starts = {place: starts.get(place - 1, at) for place in places.get(triple, ())}
             if starts:
                 ends[min(starts.values())] = at + 3
-        spelled = f" {' '.join(tokens)} "
-        for start, clause in zip(self._bounds, self._clauses, strict=False):
+        for start, clause in zip(self._bounds, self._wording.clauses, strict=False):
             is_inside_other = any(other <= start and start + len(clause) <= end for other, end in ends.items())
-            if len(clause) < 3 and not is_inside_other and f" {' '.join(clause)} " in spelled:
+            if len(clause) < 3 and not is_inside_other and row.find(clause):
                 ends[start] = start + len(clause)
         return sorted(ends.items())
 
@@ -106,16 +110,22 @@ class Question:
         inside = [bound for bound in self._bounds if stretch[0] <= bound <= stretch[1]]
         return (inside[0], inside[-1]) if len(inside) > 1 else None
 
-    def _may_end_inside_clause(self, stretch: Stretch) -> bool:
-        """An instruction may lack punctuation. But with few answers, neighbours from a template agree by chance."""
-        if self._chance <= _RARE_ANSWER:
-            return True
-        start, end = stretch
-        before = self._tokens[max(bound for bound in self._bounds if bound <= start) : start]
-        after = self._tokens[end : min(bound for bound in self._bounds if bound >= end)]
-        are_instructions = all(len(rest) > 1 and all(map(str.isalpha, rest)) for rest in (before, after) if rest)
+    def _stands_apart(self, core: Sequence[Stretch], row: Wording) -> bool:
+        """Whether the core is a whole question in both rows. Only one without a text of its own is shared by chance."""
         is_rare_triple = (self._phrases.ends - self._phrases.starts == 3) & (self._counts <= FEW_COPIES)
-        return are_instructions or int((is_rare_triple & self._inside([stretch])).sum()) >= _OWN_PHRASES
+        if (is_rare_triple & self._inside(core)).sum() >= _OWN_PHRASES:
+            return True
+        cuts = Cuts(self._wording, row, self._rows.vocabulary, has_rare_answer=self._chance <= _RARE_ANSWER)
+        return all(map(cuts.are_at_instructions, core)) and not self._rest_gives_answer(core)
+
+    def _rest_gives_answer(self, core: Sequence[Stretch]) -> bool:
+        """An instruction comes with any answer, but "The food was awful" comes with only one."""
+        if self._chance <= _RARE_ANSWER:
+            return False
+        is_telling = (self._counts <= MOST_ROWS) & (self._chance**self._counts < _UNLIKELY)
+        is_telling &= self._counts > min(map(self._count, core)) + FEW_COPIES  # not only in the question's copies
+        telling = np.flatnonzero(is_telling & self._inside(self._rests(core)))
+        return any(self._agrees[self._rows_with[at]].all() for at in telling)
 
     def _is_substantial(self, core: Sequence[Stretch]) -> bool:
         """Whether the rest of the question may be instructions: it recurs in other rows, or is not much longer."""
@@ -150,9 +160,12 @@ class Question:
 
     def _own_length(self, core: Sequence[Stretch]) -> int:
         """The number of tokens in those parts around the core that do not recur in other rows."""
+        return _length([rest for rest in self._rests(core) if self._count(rest) < _RECURRING])
+
+    def _rests(self, core: Sequence[Stretch]) -> list[Stretch]:
+        """The parts of the question around the core."""
         edges = [0, *itertools.chain(*core), self._bounds[-1]]
-        rests = [(start, end) for start, end in zip(edges[::2], edges[1::2], strict=True) if start < end]
-        return _length([rest for rest in rests if self._count(rest) < _RECURRING])
+        return [(start, end) for start, end in zip(edges[::2], edges[1::2], strict=True) if start < end]
 
     def _count(self, stretch: Stretch) -> int:
         """At most so many rows have this part of the question."""

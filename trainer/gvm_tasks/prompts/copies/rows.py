@@ -2,24 +2,33 @@
 
 import itertools
 import math
+import random
 import re
 from array import array
 from collections.abc import Sequence
+from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
+from gvm_tasks.prompts.copies.cuts import Vocabulary, Wording
 from gvm_tasks.prompts.copies.phrases import PhraseIndex
 from gvm_tasks.prompts.held_out import UNSPACED, asked_texts, normalised
 from gvm_tasks.prompts.problems import Problem, Problems
 
 _TOKEN = re.compile(rf"[a-z]+|\d+(?:[.,]\d+)*|[-+*/^=<>]|[{UNSPACED}]|[^\W\d_{UNSPACED}]+")
 _CLAUSE_END = re.compile(
-    r"""(?<=[.?!:;,)\]])\s|(?<=\w\w>)|(?=</)|[\n。"]|(?<=[?!:,])(?=[^\x00-\x7f])|\s(?=[(\[])|(?<=[\d$=]) (?=[A-Z])"""
+    r"""
+    (?<=[.?!:;)\]])\s | (?<=\w\w>) | (?=</) | [\n。"] | (?<=[?!:,])(?=[^\x00-\x7f]) | \s(?=[(\[])
+    | (?<=[\d$=])\ (?=[A-Z])
+    | (?<=,)\s(?!(?:\w+\ )?-?\w+(?:[,.?!]|$|\ and\ |\ or\ ))  # a comma, but not before an item of a list
+    """,
+    re.VERBOSE | re.MULTILINE,
 )
 _LAST_NUMBER = re.compile(r"(?<![a-zA-Z\d])(-?\d{1,30})(?:\.(\d{1,30})|(?:/|\}\{)([1-9]\d{0,30}))?\D*$")
 _EDGE_CHARACTERS = 2000
 """Of a long prompt, so much of the beginning and of the end is compared."""
+_NUM_SAMPLED = 500
 
 
 class IndexedRows:
@@ -47,11 +56,17 @@ class IndexedRows:
         margins: NDArray[np.float64] = np.maximum(np.asarray(self._margins), margin)
         return distances <= margins
 
-    def tokens(self, row: int) -> list[str]:
+    def wording(self, row: int) -> Wording:
         """A row's words, numbers and operators, in lower case."""
         problem = self._training.at(self.numbers[row])
         assert problem is not None
-        return _tokens(_text(problem))
+        return Wording(clauses_of(problem))
+
+    @cached_property
+    def vocabulary(self) -> Vocabulary:
+        """That of a sample of the rows, all of which have been added."""
+        sample = random.Random(0).sample(range(len(self.numbers)), min(len(self.numbers), _NUM_SAMPLED))
+        return Vocabulary.of([self.wording(row).tokens for row in sorted(sample)])
 
 
 def _text(problem: Problem) -> str:

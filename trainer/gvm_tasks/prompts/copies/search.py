@@ -6,10 +6,11 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
+from gvm_tasks.prompts.copies.cuts import Wording
 from gvm_tasks.prompts.copies.question import FEW_COPIES, MOST_COPIES, MOST_FORMS, Question
-from gvm_tasks.prompts.copies.rows import IndexedRows
+from gvm_tasks.prompts.copies.rows import IndexedRows, clauses_of
 from gvm_tasks.prompts.held_out import HeldOutQuestions
-from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.prompts.problems import Problem, Problems
 
 _ROWS_AT_ONCE = 1024
 _NUM_TRIED = 8
@@ -33,14 +34,27 @@ def copies_in(training: Problems, held_out: Sequence[Problems]) -> set[int]:
     # A question that many rows contain is a part of their template.
     counts = Counter(itertools.chain.from_iterable(asked_in.values()))
     most = max(MOST_COPIES * len(training.rows.numbers), FEW_COPIES)
-    copies = {number for number, asked in asked_in.items() if any(counts[question] <= most for question in asked)}
+    by_place = {(str(at), problem.number): problem for at, each in enumerate(held_out) for problem in each}
+    copies = set[int]()
+    for row in replace(training, chosen=sorted(asked_in)):
+        contained = [by_place[place] for place in asked_in[row.number] if counts[place] <= most]
+        if any(_adds_instruction(problem, row, rows) for problem in contained):
+            copies.add(row.number)
     nearest = set[int]()
     for problem in problems if rows.numbers else ():
         question = Question(problem, rows)
         copies.update(question.copies())
         nearest.update(question.nearest)
     shorter = HeldOutQuestions([("", replace(training, chosen=sorted(nearest - copies)))])
-    return copies | {inside.number for problem in problems for inside in shorter.in_conversation(problem)}
+    for problem in problems:
+        inner_rows = filter(None, (training.at(inside.number) for inside in shorter.in_conversation(problem)))
+        copies.update(row.number for row in inner_rows if _adds_instruction(row, problem, rows))
+    return copies
+
+
+def _adds_instruction(inner: Problem, outer: Problem, rows: IndexedRows) -> bool:
+    """Whether a problem that contains another asks the same, and is not another question of their template."""
+    return not rows.vocabulary.differ_in_series(Wording(clauses_of(inner)), Wording(clauses_of(outer)))
 
 
 def affordable_hold_out(problems: Problems, num_rows: int) -> int:
