@@ -463,8 +463,13 @@ def test_state_resumes_with_another_rank_count_and_zero_stage(run: tuple[Path, R
         torch.testing.assert_close(resumed["weights"][name], weight, rtol=0.0, atol=1e-5)
 
 
+def engine_without_model() -> Engine:
+    deepspeed = SimpleNamespace(zero_optimization_stage=lambda: 2)
+    return cast(Engine, SimpleNamespace(engine=deepspeed, gang=SimpleNamespace(rank=0), _tuned_reference=None))
+
+
 def test_a_folder_without_a_state_is_refused(run: tuple[Path, Results]) -> None:
-    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0), _tuned_reference=None))
+    engine = engine_without_model()
     with pytest.raises(ValueError, match=r"nowhere has no state that this version can resume; start a new run"):
         Engine.load_state(engine, str(run[0] / "nowhere"))
 
@@ -476,7 +481,7 @@ def test_a_state_cannot_run_code(tmp_path: Path) -> None:
 
     (tmp_path / "state").mkdir()
     torch.save({"num_updates": Harmful()}, tmp_path / "state/0000.pt")
-    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0), _tuned_reference=None))
+    engine = engine_without_model()
     with pytest.raises(InvalidInputError, match="has no state that this version can resume"):
         Engine.load_state(engine, str(tmp_path))
     assert not (tmp_path / "harm").exists()

@@ -116,7 +116,9 @@ def test_examples_that_join_an_evaluation_set_later_count_as_trained_on(tmp_path
     succeed("run", "job.yaml", "--set", "algorithm.maxIterations=1")
     Path("heldout.jsonl").write_text("".join(rows[:4]))
     succeed("resume", RUN.path, "--set", "algorithm.maxIterations=2")
-    assert [line.scores["heldout"].num_in_training for line in RUN.read_metrics().records] == [0, 0, 3]
+    records = RUN.read_metrics().records
+    assert [line.scores["heldout"].num_in_training for line in records] == [3, 3, 3]
+    assert [bool(line.eval_replaced) for line in records] == [True, True, False], "the earlier models are scored anew"
 
 
 def test_a_job_of_sft_alone_succeeds_exports_and_can_be_trained_further(whole, tmp_path, monkeypatch):

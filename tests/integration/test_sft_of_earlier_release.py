@@ -25,7 +25,8 @@ def test_the_phase_starts_again_like_that_of_a_new_run_and_says_so_once(release,
     project.warm_up()
     monkeypatch.chdir(unpack(ROOT / f"tests/golden/sft-{release}.tar.gz", tmp_path))
     resumed, log = sft_after("run", "job.yaml", run_dir="runs/sums")
-    new, _ = sft_after("run", "job.yaml", "--run-dir", "new", run_dir="new")
+    marks = ["--set", "sft.verdictFields=[label]"] if release == "0.9.0" else []  # only a new run has to name them
+    new, _ = sft_after("run", "job.yaml", "--run-dir", "new", *marks, run_dir="new")
     assert log.count("starts again from the first step") == 1
     assert (resumed.num_examples, resumed.losses) == (new.num_examples, pytest.approx(new.losses, rel=1e-5))
 

@@ -225,6 +225,10 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "reward_parts": pa.map_(pa.string(), pa.float64()),
         "reward_metrics": pa.map_(pa.string(), pa.float64()),
         "messages": pa.string(),
+        "conversations": pa.list_(
+            pa.struct({"tools": pa.string(), "is_trained": pa.bool_(), "messages": pa.list_(pa.string())})
+        ),
+        "traceback": pa.string(),
         "images": pa.list_(pa.struct({"name": pa.string(), "thumbnail": pa.string()})),
     }
     rows = table.to_pylist()
@@ -245,7 +249,8 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "accept_rate": 0.5,
         "grad_norm": 3.0,
         "sample_size": 2,
-        **dict.fromkeys(("error", "source", "reward_parts", "reward_metrics", "messages", "images")),
+        **dict.fromkeys(("error", "source", "reward_parts", "reward_metrics", "images")),
+        **dict.fromkeys(("messages", "conversations", "traceback")),
     }
     assert [(r["prompt_id"], r["stage"], r["index"], r["reward"], r["outcome"]) for r in rows] == [
         ("a", "pilot", 0, 1.0, "accepted"),
