@@ -34,7 +34,7 @@ USUAL_PROMPTS: Final = 1024
 USUAL_UPDATES: Final = 4
 """`updatesPerIteration` of a job on CPUs with a batch of at most the default size."""
 AUTOMATIC: Final = ("rollout.concurrency", "evaluation.everyIterations", "storage.checkpointEveryIterations")
-"""The fields whose default is no number: the run decides by its own times, and each server by its memory."""
+"""The fields without a fixed default. The run chooses intervals by its times, and a server by its memory."""
 
 _WARMUP_STEPS = 10
 

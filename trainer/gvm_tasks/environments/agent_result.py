@@ -37,7 +37,7 @@ _MODEL_MISTAKES = {
 """Classes of exceptions by which libraries report a model's mistake."""
 
 FailureKind = Literal["model", "unparsed", "missing_key", "undefined", "misuse", "other"]
-"""model: a library reports a model's mistake. unparsed: a text is no number, or not the JSON that was expected.
+"""model: a library reports a model's mistake. unparsed: a text is not the expected number or JSON.
 missing_key: a KeyError. undefined: a name or a module does not exist. misuse: code has used an object wrongly."""
 
 

@@ -15,7 +15,7 @@ from gvm_tasks.environments.call_grammar import calls_format
 from gvm_tasks.environments.tool_calls import Tools, parameters_by_name
 
 MAX_CHARACTERS = 1_000_000
-"""Of the tools and the response format together, as JSON."""
+"""The largest size of a request's tools and response format together, as JSON."""
 
 _ALWAYS_CONSTRAINED = ("glm45",)
 """The parsers for which vLLM constrains calls even if the request does not ask for that."""

@@ -21,7 +21,7 @@ type Play = Callable[[int, Generate], Awaitable[Recorder]]
 """Plays one prompt with a seed."""
 
 _PROBE_EVERY = 64
-"""Of an agent's exceptions of one class, the first and then one in so many are checked for an outage."""
+"""The interval at which an agent's exceptions of one class are checked for an outage. The first always is."""
 
 
 class Repeater:

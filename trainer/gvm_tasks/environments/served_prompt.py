@@ -35,7 +35,7 @@ class ServedPrompt:
     steps: frozenset[_Step] = frozenset()
     """The kinds of steps that the conversation has taken."""
     checked: frozenset[_Step] = frozenset()
-    """Those after which the shortcut was right, since the last new kind. That may change how earlier turns look."""
+    """The kinds of steps for which the shortcut was right. A new kind may change earlier turns, and empties this."""
 
     @classmethod
     def of(

@@ -45,7 +45,7 @@ class CallError(Exception):
         super().__init__(message)
         self.cause = cause
         self.traceback = traceback
-        """Of the exception in the user's code, if there was one."""
+        """The traceback of the exception in the user's code, if there was one."""
         self.is_timeout = is_timeout
         self.transient = transient
         """Set if a network or a server was the cause, so that another attempt may succeed."""

@@ -69,9 +69,9 @@ class Vocabulary(NamedTuple):
     """How a file uses its words."""
 
     in_place: frozenset[str]
-    """Those that recur in one place, as an instruction's do. A word that fills a template's slots has several."""
+    """The words that recur in one place, as in an instruction. A word in a template's slots has several places."""
     repeated: frozenset[str]
-    """Those that recur within a row, as the words of a series of steps do."""
+    """The words that recur within a row, as in a series of steps."""
 
     @classmethod
     def of(cls, rows: Sequence[Sequence[str]]) -> Vocabulary:

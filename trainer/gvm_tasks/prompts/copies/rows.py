@@ -27,7 +27,7 @@ _CLAUSE_END = re.compile(
 )
 _LAST_NUMBER = re.compile(r"(?<![a-zA-Z\d])(-?\d{1,30})(?:\.(\d{1,30})|(?:/|\}\{)([1-9]\d{0,30}))?\D*$")
 _EDGE_CHARACTERS = 2000
-"""Of a long prompt, so much of the beginning and of the end is compared."""
+"""The number of characters that are compared at each end of a long prompt."""
 _NUM_SAMPLED = 500
 
 
